@@ -2,7 +2,6 @@
 .PHONY: try run build install help dist envtest-assets deps test test-extended public-api fuzz scenarios release-check
 .PHONY: coverage fuzz-check lint docs manual bench ci test-other-machine
 
-COMMA = ,
 # jemalloc's configure script refuses a build directory with a space in its path.
 ifneq ($(word 2,$(CURDIR)),)
 ifndef CARGO_TARGET_DIR
@@ -32,18 +31,9 @@ endif
 export PATH := $(PATH):$(HOME)/.cache/kube-apiserver-tests/bin
 
 # Builds and runs the server, with its data and a kubeconfig in ./data. ARGS adds flags, and SERVER names a binary to
-# use instead of building one. A new directory gets Node,RBAC, and a file that records it. So does one that last ran with
-# RBAC, such as a restored one. Any other keeps the flag's default, which its clients may rely on.
-DATA = $(lastword data $(patsubst --data-dir=%,%,$(filter --data-dir=%,$(subst --data-dir ,--data-dir=,$(ARGS)))))
-USES_RBAC = $(or $(wildcard $(DATA)/use-rbac),$(shell grep -sl RBAC $(DATA)/flags.json),$(if $(wildcard $(DATA)/pki),,new))
-OWN_MODE = $(filter --authorization-mode% --authorization-config%,$(ARGS))
+# use instead of building one.
 run:
-ifeq ($(USES_RBAC),new)
-	@umask 077 && mkdir -p $(DATA) && touch $(DATA)/use-rbac
-else ifeq ($(USES_RBAC)$(OWN_MODE),)
-	@echo "$(DATA) was created without RBAC. To turn it on, run: touch $(DATA)/use-rbac" >&2
-endif
-	$(or $(SERVER),tools/tuned cargo run --release --) $(if $(OWN_MODE),,$(if $(USES_RBAC),--authorization-mode=Node$(COMMA)RBAC)) $(ARGS)
+	$(or $(SERVER),tools/tuned cargo run --release --) $(ARGS)
 
 # Builds the tests' server, and runs it with an example for each of its three jobs. Its data is in ./try-data, and TRY_PORT
 # and LAMP_PORT choose its ports. The packages are those of `tools/run-tests basic`. Cargo therefore selects the same

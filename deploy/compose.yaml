@@ -7,7 +7,6 @@ services:
       context: ..
       dockerfile: deploy/Containerfile
     command:
-      - --authorization-mode=Node,RBAC
       - --manifests-dir=/manifests
       # The name by which the other services reach it.
       - --tls-san=kube-apiserver

@@ -4,7 +4,7 @@ use std::{io::Write as _, net::TcpListener};
 
 use anyhow::{Context as _, Result};
 use assembly::{
-    chain::{self, Environment},
+    chain::Environment,
     instance::{self, Instance},
 };
 use configuration::{
@@ -29,7 +29,7 @@ pub(crate) fn server(flags: &Parsed, added: Option<&AddedFlags>) -> Result<()> {
     }
     platform::raise_descriptor_limit();
     let environment = Environment { socket, ..Environment::default() };
-    let ended = runtime()?.block_on(run(config, &environment, chain::authorization::fallback_warning(flags)));
+    let ended = runtime()?.block_on(run(config, &environment));
     logging::finish();
     ended
 }
@@ -39,7 +39,7 @@ pub(crate) fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
     instance::runtime_builder().build()
 }
 
-async fn run(config: ServerConfig, environment: &Environment, authorization_warning: Option<&str>) -> Result<()> {
+async fn run(config: ServerConfig, environment: &Environment) -> Result<()> {
     let lifecycle = Lifecycle::new(config.serving.shutdown.clone());
     lifecycle.listen_for_signals().context("cannot listen for signals")?;
     let instance = Instance::launch(&config, &lifecycle, environment).await?;
@@ -47,10 +47,6 @@ async fn run(config: ServerConfig, environment: &Environment, authorization_warn
         say(&format!("export KUBECONFIG={}", shell_word(path)));
     }
     tracing::info!(version = config.version, port = instance.server.address().port(), "serving");
-    // Last of the startup messages, where it is seen.
-    if let Some(warning) = authorization_warning {
-        tracing::warn!("{warning}");
-    }
     if instance.server.ready().await.is_ok() {
         notify("READY=1");
         say("ready");

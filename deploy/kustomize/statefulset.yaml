@@ -27,7 +27,6 @@ spec:
         - name: kube-apiserver
           image: localhost/kube-apiserver:v1.36.2
           args:
-            - --authorization-mode=Node,RBAC
             - --manifests-dir=/manifests
             - --external-hostname=kube-apiserver.$(NAMESPACE).svc
             - --tls-san=kube-apiserver,kube-apiserver.$(NAMESPACE).svc

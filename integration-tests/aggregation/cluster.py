@@ -29,7 +29,7 @@ class Cluster:
         (directory / "tokens.csv").write_text(f"{ADMIN_TOKEN},admin,1,system:masters\n{USER_TOKEN},user,2\n")
         self.kubeconfig, self.server = write_kubeconfig(directory, "admin", port), Process("server", directory)
         self.server.arguments = [str(binary), f"--secure-port={port}", "--token-auth-file=tokens.csv"]
-        self.server.arguments += ["--enable-aggregator-routing", *flags]
+        self.server.arguments += ["--enable-aggregator-routing", "--kubelet-certificate-authority=", *flags]
         self.server.start()
         assert self.server.wait_until(lambda: self.get("/readyz").ok), self.server.log()
         self.verdicts = Verdicts(binary, self.kubeconfig)

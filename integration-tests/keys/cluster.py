@@ -63,7 +63,7 @@ class Cluster:
         self._path = f"{binary.parent}:{os.environ['PATH']}"
         self._etcd = EtcdMember("etcd", work)
         self._etcd.configure({"etcd": f"http://{HOST}:{self._etcd.peer_port}"}, "http")
-        flags = f"""{binary} --authorization-mode=Node,RBAC --enable-admission-plugins=NodeRestriction
+        flags = f"""{binary}
             --kubelet-preferred-address-types=InternalIP --tls-san=192.0.2.99"""
         if uses_etcd:
             flags += f" --etcd-servers=http://{HOST}:{self._etcd.client_port} --shutdown-delay-duration=5s"
@@ -107,9 +107,6 @@ class Cluster:
             self._etcd.start()
             wait_for("etcd runs", self._etcd.revision)
         self._start_servers("ca", "front-proxy-ca", "sa")
-        for server in self.servers:
-            server.arguments.append("--kubelet-certificate-authority=data/pki/ca.crt")
-        self.restart_servers()
         self.sh(f"""kubectl apply -f {ROOT}/deploy/examples/lamps.yaml -f {TESTS}/keys/workloads.yaml
             bundle=$(kube-apiserver certificate --service=lamps --output-dir=lamps-tls)""")
         self.manual("caBundle: $bundle")

@@ -28,6 +28,9 @@ impl Default for Kubelet {
 }
 
 impl Kubelet {
+    /// The flag with which a server accepts a kubelet whose certificate its CA has not signed, such as this one.
+    pub const UNVERIFIED: &str = "--kubelet-certificate-authority=";
+
     /// Starts the kubelet. Port 0 selects a free port.
     pub fn start(port: u16) -> Self {
         let runtime =

@@ -39,6 +39,7 @@ pub struct Server {
     binary: Option<PathBuf>,
     kubectl: Option<PathBuf>,
     has_default_controllers: bool,
+    has_default_authorizers: bool,
 }
 
 impl Server {
@@ -66,6 +67,7 @@ impl Server {
             binary: None,
             kubectl: None,
             has_default_controllers: false,
+            has_default_authorizers: false,
         }
     }
 
@@ -82,6 +84,11 @@ impl Server {
     /// Leaves `--controllers` at its default. Otherwise only the controllers named in the arguments run.
     pub fn use_default_controllers(&mut self) {
         self.has_default_controllers = true;
+    }
+
+    /// Leaves `--authorization-mode` at its default. Otherwise, RBAC comes before any mode in the arguments.
+    pub fn use_default_authorizers(&mut self) {
+        self.has_default_authorizers = true;
     }
 
     /// Listens on the server's behalf, and passes the socket to each start in place of the flags for the address.
@@ -176,7 +183,7 @@ impl Server {
     fn mode(&self) -> Option<&'static str> {
         let by_file = self.arguments.iter().any(|argument| argument.starts_with("--authorization-config="));
         let is_off = self.arguments.iter().any(|argument| argument == "--authorization-mode=AlwaysAllow");
-        (!by_file && !is_off).then_some("--authorization-mode=RBAC")
+        (!by_file && !is_off && !self.has_default_authorizers).then_some("--authorization-mode=RBAC")
     }
 
     /// Adds users by appending lines to the token file.

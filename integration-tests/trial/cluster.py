@@ -80,6 +80,7 @@ class Cluster:
         print(f"the Go server is {version['gitVersion']}")
         # What an operator would give our server.
         self.flags = [*self._go_arguments[1:-1], ours, f"--emulated-version=1.{self.minor}"]
+        self.flags += ["--kubelet-certificate-authority="]
         self.flags += [f"--version={version['gitVersion']}", "--storage-media-type=application/vnd.kubernetes.protobuf"]
 
     def restart(self, *flags: str) -> None:

@@ -84,8 +84,6 @@ class ControlPlane:
             if unsupported := given.intersection(UNSUPPORTED_FLAGS):
                 raise ValueError(f"a ControlPlane cannot run with {min(unsupported)}{origin}")
         defaults = ["--bind-address=127.0.0.1", "--secure-port=0", "--record-refusals", "--record-activity"]
-        if (names | added).isdisjoint(("--authorization-mode", "--authorization-config")):
-            defaults.append("--authorization-mode=Node,RBAC")
         self._flags = flags
         self._programs: list[LocalProgram] = []
         self._server = Server([*defaults, *flags, *own], self._cwd, keys)

@@ -82,7 +82,6 @@ fn run(given: &Parsed) -> Result<()> {
     let (config, errors) = ServerConfig::with_errors(flags);
     errors.into_iter().for_each(|error| report.error(error));
     config.warnings.iter().for_each(|warning| report.warning(warning));
-    assembly::chain::authorization::fallback_warning(flags).iter().for_each(|warning| report.warning(warning));
     for flag in &config.without_effect {
         report.warning(format!("--{flag} has no effect in this server"));
     }

@@ -30,9 +30,6 @@ impl Settings {
             ["--bind-address=127.0.0.1", "--secure-port=0", "--record-refusals", "--record-activity"]
                 .map(Into::into)
                 .into();
-        if !flags.is_given("authorization-mode") && !flags.is_given("authorization-config") {
-            arguments.push("--authorization-mode=Node,RBAC".into());
-        }
         let directory = (!flags.is_given("data-dir")).then(temporary_directory).transpose()?;
         arguments.extend(directory.iter().flat_map(|directory| ["--data-dir".into(), directory.path().into()]));
         arguments.extend(given);

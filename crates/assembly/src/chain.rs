@@ -4,7 +4,7 @@ pub(crate) mod activity;
 mod admission_chain;
 mod assembly;
 mod auditing;
-pub mod authorization;
+mod authorization;
 pub(crate) mod continuous;
 mod controllers;
 pub mod encryption;

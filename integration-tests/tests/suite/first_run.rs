@@ -54,7 +54,7 @@ fn expiry(server: &Server, name: &str) -> f64 {
 
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
-fn default_start_warns_and_notifies() {
+fn default_start_notifies() {
     let dir = tempfile::tempdir().expect("a directory");
     let manager = UnixDatagram::bind(dir.path().join("notify")).expect("binds");
     manager.set_read_timeout(Some(std::time::Duration::from_secs(120))).expect("a timeout");
@@ -62,26 +62,23 @@ fn default_start_warns_and_notifies() {
         let mut message = [0; 64];
         manager.recv(&mut message).map(|length| text(&message[..length])).unwrap_or_default()
     };
-    for (mode, warns) in [("", true), ("--authorization-mode=AlwaysAllow", false)] {
-        let child = isolated("sh")
-            .args(["-c", "ulimit -Sn 200 && exec \"$@\"", "sh"])
-            .arg(binary())
-            .args(["--bind-address=127.0.0.1", &format!("--secure-port={}", free_port()), mode])
-            .current_dir(dir.path())
-            .env("NOTIFY_SOCKET", dir.path().join("notify"))
-            .stdout(std::process::Stdio::piped())
-            .stderr(std::process::Stdio::piped())
-            .spawn()
-            .expect("starts");
-        let first = next();
-        let limits = fs::read_to_string(format!("/proc/{}/limits", child.id())).unwrap_or_default();
-        Command::new("kill").args(["-TERM", &child.id().to_string()]).status().expect("kill runs");
-        let log = text(&child.wait_with_output().expect("ends").stderr);
-        assert_eq!([first, next()], ["READY=1", "STOPPING=1"], "{log}");
-        assert_eq!(log.contains("Start with --authorization-mode=Node,RBAC"), warns, "{log}");
-        let files = limits.lines().find_map(|line| line.strip_prefix("Max open files")).expect("a limit");
-        assert_ne!(files.split_whitespace().next(), Some("200"));
-    }
+    let child = isolated("sh")
+        .args(["-c", "ulimit -Sn 200 && exec \"$@\"", "sh"])
+        .arg(binary())
+        .args(["--bind-address=127.0.0.1", &format!("--secure-port={}", free_port())])
+        .current_dir(dir.path())
+        .env("NOTIFY_SOCKET", dir.path().join("notify"))
+        .stdout(std::process::Stdio::piped())
+        .stderr(std::process::Stdio::piped())
+        .spawn()
+        .expect("starts");
+    let first = next();
+    let limits = fs::read_to_string(format!("/proc/{}/limits", child.id())).unwrap_or_default();
+    Command::new("kill").args(["-TERM", &child.id().to_string()]).status().expect("kill runs");
+    let log = text(&child.wait_with_output().expect("ends").stderr);
+    assert_eq!([first, next()], ["READY=1", "STOPPING=1"], "{log}");
+    let files = limits.lines().find_map(|line| line.strip_prefix("Max open files")).expect("a limit");
+    assert_ne!(files.split_whitespace().next(), Some("200"));
 }
 
 #[test]

@@ -7,7 +7,7 @@ use std::{
     sync::Arc,
 };
 
-use integration_tests::{Server, own_address, raw};
+use integration_tests::{Kubelet, Server, own_address, raw};
 use rustls::{
     ServerConfig, ServerConnection, StreamOwned,
     pki_types::{PrivateKeyDer, PrivatePkcs8KeyDer},
@@ -56,7 +56,14 @@ fn kubelet() -> u16 {
 
 /// Starts a server with a node backed by the kubelet, and a pod on it.
 fn server(port: u16) -> Server {
-    with_node(Server::start(), &own_address(), port)
+    with_node(unverifying(), &own_address(), port)
+}
+
+pub(crate) fn unverifying() -> Server {
+    let mut server = Server::prepare();
+    server.set_arguments(&[Kubelet::UNVERIFIED]);
+    server.run();
+    server
 }
 
 fn with_node(server: Server, address: &str, port: u16) -> Server {
@@ -177,7 +184,7 @@ fn a_kubelet_that_is_not_there_harms_only_who_asks_for_it() {
 #[ignore = "needs kubectl, a network address"]
 fn a_node_is_not_this_machine_and_none_of_its_links() {
     for address in ["127.0.0.1", "::1", "::ffff:127.0.0.1"] {
-        let server = with_node(Server::start(), address, kubelet());
+        let server = with_node(unverifying(), address, kubelet());
         for path in ["/api/v1/nodes/node-1/proxy/pods", "/api/v1/nodes/node-1:80/proxy/"] {
             let reply = server.request("GET", path, None);
             let message = reply.json()["message"].to_string();
@@ -209,7 +216,7 @@ fn who_may_only_read_runs_no_commands() {
     assert_eq!(["GET", "POST"].map(|method| upgrade(&strict, method).status), [101, 101]);
 
     let mut lax = Server::prepare();
-    lax.set_arguments(&["--feature-gates=AuthorizePodWebsocketUpgradeCreatePermission=false"]);
+    lax.set_arguments(&[Kubelet::UNVERIFIED, "--feature-gates=AuthorizePodWebsocketUpgradeCreatePermission=false"]);
     lax.run();
     let lax = with_node(lax, &own_address(), port);
     allow(&lax, "get");

@@ -31,6 +31,7 @@ mod crd_transitions;
 mod crd_versions;
 mod crds;
 mod credentials;
+mod defaults;
 mod disk;
 mod durability;
 mod egress;

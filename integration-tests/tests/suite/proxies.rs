@@ -221,7 +221,7 @@ fn check_half_close(port: u16, route: &str) -> io::Result<()> {
 #[tokio::test]
 #[ignore = "needs a network address"]
 async fn bodies_pass_unchanged() {
-    let server = Server::start();
+    let server = crate::kubelet::unverifying();
     let (port, (routes, log)) = (server.port(), routes(&server));
     for (version, size) in [Version::HTTP_11, Version::HTTP_2].into_iter().flat_map(|v| [(v, 0), (v, 131_073)]) {
         for framing in FRAMINGS {

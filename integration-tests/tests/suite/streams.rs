@@ -36,7 +36,7 @@ fn with_pod(server: &Server, kubelet: u16) {
 /// Starts a server with the pod `p`, on a fake kubelet.
 pub(crate) fn started(arguments: &[&str]) -> (Server, Kubelet) {
     let (mut server, kubelet) = (Server::prepare(), Kubelet::default());
-    server.set_arguments(arguments);
+    server.set_arguments(&[&[Kubelet::UNVERIFIED], arguments].concat());
     server.run();
     with_pod(&server, kubelet.port());
     (server, kubelet)
@@ -278,6 +278,7 @@ fn tunnels_are_recorded_when_they_are_gone() {
     std::fs::write(&policy, "apiVersion: audit.k8s.io/v1\nkind: Policy\nrules: [{level: Metadata}]\n")
         .expect("written");
     server.set_arguments(&[
+        Kubelet::UNVERIFIED,
         &format!("--audit-policy-file={}", policy.display()),
         &format!("--audit-log-path={}", log.display()),
     ]);
@@ -314,7 +315,10 @@ fn echo() -> u16 {
 #[test]
 #[ignore = "needs kubectl"]
 fn kubectl_streams_over_websockets_and_over_spdy() {
-    with_each_kubectl(|server| {
+    with_each_kubectl(|mut server| {
+        server.terminate();
+        server.set_arguments(&[Kubelet::UNVERIFIED]);
+        server.run();
         let kubelet = Kubelet::default();
         with_pod(&server, kubelet.port());
         let echo = echo();

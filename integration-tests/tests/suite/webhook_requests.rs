@@ -43,6 +43,7 @@ fn webhook_requests() {
     let (_proxy, address) = Proxy::serve_tcp(move |_| Some(format!("127.0.0.1:{port}")));
     let mut server = Server::prepare();
     server.set_env("HTTPS_PROXY", &address);
+    server.set_arguments(&[Kubelet::UNVERIFIED]);
     server.run();
     namespace_is_its_own_namespace(&server);
     damaged_managers_are_restored(&server);

@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 
 use configuration::{
-    config::{ServerConfig, collect_warnings},
+    config::{ServerConfig, collect_warnings, or_authorization_mode},
     flags::Parsed,
     record::Record,
 };
@@ -112,7 +112,8 @@ impl Start {
         if record.files().iter().any(|(_, path)| path.exists() && !path.is_file() && !path.is_dir()) {
             return None;
         }
-        let flags = record.parsed();
+        // A start records its authorizers. One that did not was of a release whose default was AlwaysAllow.
+        let flags = or_authorization_mode(&record.parsed(), "AlwaysAllow");
         let (mut config, _) = ServerConfig::with_errors(&flags);
         config.data_dir = std::path::absolute(data_dir).unwrap_or_else(|_| data_dir.to_owned());
         Some(Start { flags, config })

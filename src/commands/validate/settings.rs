@@ -85,10 +85,9 @@ const TAKEN: [&str; 17] = [
 ];
 
 /// The values of the server's flags that are not given.
-const DEFAULTS: [(&str, &str); 8] = [
+const DEFAULTS: [(&str, &str); 7] = [
     // As in nearly every cluster.
     ("allow-privileged", "true"),
-    ("authorization-mode", "Node,RBAC"),
     // Reserved ranges, in which no manifest asks for an address that another Service may have got at random.
     ("service-cluster-ip-range", "198.18.0.0/15,2001:db8::/112"),
     // Otherwise the server opens a socket to learn its address.

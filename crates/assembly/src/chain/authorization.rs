@@ -11,21 +11,12 @@ use auth::{
     reload::{Followed, ReloadError, ReloadMetrics},
 };
 use authz::{Abac, AuthorizerMetrics, Authorizers, AuthorizersError, ReloadableAuthorizer};
-use configuration::{files, flags::Parsed};
+use configuration::files;
 use kube_core::{groups::rbac::Rbac, node_authorizer::NodeAuthorizer};
 use outbound::egress::Network;
 use tokio_util::sync::CancellationToken;
 
 use super::assembly::Assembly;
-
-/// Returns the warning for a command line that chooses no authorizer.
-pub fn fallback_warning(flags: &Parsed) -> Option<&'static str> {
-    (!flags.is_given("authorization-mode") && flags.text("authorization-config").is_empty()).then_some(
-        "AUTHORIZATION IS OFF: --authorization-mode is not set and defaults to AlwaysAllow, so every authenticated \
-         user and service account can do anything. Start with --authorization-mode=Node,RBAC, or pass \
-         --authorization-mode=AlwaysAllow if this is intended",
-    )
-}
 
 /// Builds the authorizer chain: system:masters, then the configured authorizers in order. A configuration file is
 /// reloaded on change until the server stops.

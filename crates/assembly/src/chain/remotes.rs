@@ -41,6 +41,15 @@ pub(crate) fn open_loopback(egress: &Egress, pipeline: &Arc<Pipeline>) {
     egress.set_loopback(move |request| Some(pipeline.upgrade()?.handle_as(user.clone(), request)));
 }
 
+/// Returns the CA bundle that verifies kubelets, if any does.
+pub(crate) fn kubelet_ca<'a>(config: &'a ServerConfig, pki: &'a Pki) -> Option<&'a Path> {
+    // A dry run has no path for a CA that it would generate.
+    if config.kubelet.uses_client_ca && !pki::is_unset(&pki.client_ca) {
+        return Some(&pki.client_ca);
+    }
+    config.kubelet.ca.as_deref()
+}
+
 /// Builds the kubelet connection settings.
 pub(crate) fn kubelets(
     config: &ServerConfig,
@@ -51,7 +60,7 @@ pub(crate) fn kubelets(
     Ok(kube_core::subresources::connect::KubeletSettings {
         identity: reloading_identity(&pki.kubelet_client)?,
         dial: egress.to(Network::Cluster).cloned(),
-        authorities: config.kubelet.ca.as_deref().map(authorities).transpose()?,
+        authorities: kubelet_ca(config, pki).map(authorities).transpose()?,
         address_types: config.kubelet.address_types.iter().map(|kind| Str::from(kind.as_str())).collect(),
         default_port: config.kubelet.port,
         streams_need_create: config.features.enabled(FeatureGate::AuthorizePodWebsocketUpgradeCreatePermission),

@@ -50,7 +50,7 @@ impl Assembly<'_> {
         let Assembly { config, pki, egress, metrics, address, environment, .. } = self;
         let service_accounts = identity::service_accounts(config, pki, metrics, environment).await?;
         let kubelets = environment.step(remotes::kubelets(config, pki, egress, metrics.registry()))?;
-        let kubelet_ca = config.kubelet.ca.as_deref().filter(|_| kubelets.is_some());
+        let kubelet_ca = remotes::kubelet_ca(config, pki).filter(|_| kubelets.is_some());
         let keys = service_accounts.keys.clone();
         let trust = self.authorities.trust.borrow().clone();
         let options = kube_core::CoreOptions {

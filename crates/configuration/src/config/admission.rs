@@ -4,10 +4,11 @@ use std::path::Path;
 
 use admission::PluginConfig;
 use apimachinery::{config::suggestion, go_text::quote};
+use authz::config::AuthorizerType;
 use kube_core::admission::{PluginOptions, is_idle, is_removed};
 use registry::features::GateState;
 
-use super::{Findings, admission_file, manifests, plugin_files};
+use super::{Authorization, Findings, admission_file, manifests, plugin_files};
 use crate::flags::Parsed;
 
 /// An admission plugin.
@@ -80,7 +81,12 @@ pub struct AdmissionSettings {
 }
 
 impl AdmissionSettings {
-    pub(super) fn from_flags(flags: &Parsed, features: &GateState, findings: &mut Findings) -> Self {
+    pub(super) fn from_flags(
+        flags: &Parsed,
+        authorization: &Authorization,
+        features: &GateState,
+        findings: &mut Findings,
+    ) -> Self {
         let on = flags.list("enable-admission-plugins");
         let off = flags.list("disable-admission-plugins");
         let exactly = flags.list("admission-control");
@@ -111,7 +117,9 @@ impl AdmissionSettings {
             let Plugin { name, default } = plugin;
             let wanted =
                 if exactly.is_empty() { has(&on, name) || (*default && !has(&off, name)) } else { has(&exactly, name) };
-            wanted && !is_idle(name, &features)
+            // Differs: without this plugin, a node can create a pod that makes the Node authorizer give it any Secret.
+            let is_implied = *name == "NodeRestriction" && authorization.has(AuthorizerType::Node) && !has(&off, name);
+            (wanted || is_implied) && !is_idle(name, &features)
         };
         let plugins: Vec<_> = known().filter(runs).map(|plugin| plugin.name).collect();
         let mut settings = PluginOptions::default();

@@ -1,7 +1,6 @@
 //! Configuration of authentication: certificates, tokens, headers of trusted proxies.
 
 use std::{
-    collections::HashSet,
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -13,6 +12,7 @@ use generic_server::pipeline::Anonymous;
 use outbound::KubeconfigWebhook;
 use registry::features::{FeatureGate, GateState};
 use settings::pki::RequestHeader;
+use x509::{Certificate, pem::Pem};
 
 use super::{Authorization, Findings, IdentityProviders, path, values};
 use crate::flags::Parsed;
@@ -139,14 +139,15 @@ fn check_uid_headers(flags: &Parsed, features: &GateState, findings: &mut Findin
 fn request_header(flags: &Parsed, findings: &mut Findings) -> RequestHeader {
     let client_ca = findings.file(flags, "requestheader-client-ca-file");
     let allowed_names = flags.list("requestheader-allowed-names");
-    let clients = flags.text("client-ca-file");
-    if let Some(proxies) = client_ca.as_deref().filter(|_| allowed_names.is_empty() && !clients.is_empty())
-        && overlap(proxies, Path::new(&clients))
+    if let Some(proxies) = client_ca.as_deref().filter(|_| allowed_names.is_empty())
+        && overlap(proxies, &path(flags, "client-ca-file").unwrap_or_else(|| own_ca(flags)))
     {
+        let clients =
+            if path(flags, "client-ca-file").is_some() { "--client-ca-file" } else { "the generated client CA" };
         findings.error(
-            "--requestheader-client-ca-file and --client-ca-file contain overlapping certificates; \
+            format!("--requestheader-client-ca-file and {clients} contain overlapping certificates; \
              --requestheader-allowed-names must be specified to ensure regular client certificates cannot set authenticating \
-             proxy headers for arbitrary users",
+             proxy headers for arbitrary users"),
         );
     }
     let given = values::request_header(flags, findings);
@@ -164,13 +165,25 @@ fn request_header(flags: &Parsed, findings: &mut Findings) -> RequestHeader {
     }
 }
 
-/// Returns whether two files share a certificate.
+/// Returns the path of the CA that the server generates.
+fn own_ca(flags: &Parsed) -> PathBuf {
+    super::data_dir(flags).join("pki/ca.crt")
+}
+
+/// Returns whether the server's own CA is a client CA.
+pub(super) fn trusts_own_ca(flags: &Parsed) -> bool {
+    path(flags, "client-ca-file").is_none_or(|given| overlap(&given, &own_ca(flags)))
+}
+
+/// Returns whether two files have certificates for the same key.
 fn overlap(one: &Path, other: &Path) -> bool {
-    let certificates = |path: &Path| -> HashSet<Vec<u8>> {
-        let text = std::fs::read(path).unwrap_or_default(); // read errors are reported elsewhere
-        x509::pem::Pem::parse(&text).certificates().map(<[u8]>::to_vec).collect()
+    let certificates = |path: &Path| -> Vec<Certificate> {
+        // Errors are reported by the file's user, for which a pipe must keep its content.
+        let text = if path.is_file() { std::fs::read(path).unwrap_or_default() } else { Vec::new() };
+        Pem::parse(&text).certificates().filter_map(|der| Certificate::parse(der).ok()).collect()
     };
-    !certificates(one).is_disjoint(&certificates(other))
+    let others = certificates(other);
+    certificates(one).iter().any(|one| others.iter().any(|other| one.has_same_key(other)))
 }
 
 fn issuers(flags: &Parsed, findings: &mut Findings) -> Vec<String> {

@@ -38,6 +38,12 @@ const FLAGS: [&str; 5] = [
 /// Timeout for a webhook configured by flags.
 const WEBHOOK_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// Adds this `--authorization-mode` to a command line that chooses no authorizer.
+pub fn or_authorization_mode(flags: &Parsed, mode: &str) -> Parsed {
+    let has_chosen = flags.is_given("authorization-mode") || !flags.text("authorization-config").is_empty();
+    flags.with_arguments(flags.arguments().chain((!has_chosen).then_some(("authorization-mode", mode))))
+}
+
 impl Authorization {
     pub(super) fn from_flags(flags: &Parsed, features: &GateState, findings: &mut Findings) -> Self {
         let policies = findings.file(flags, "authorization-policy-file");
@@ -96,11 +102,8 @@ fn from_modes(flags: &Parsed, has_policies: bool, findings: &mut Findings) -> Ve
             Some(of_type) => authorizers.push(AuthorizerConfig::of(of_type)),
         }
     }
-    if names.is_empty() {
-        authorizers.push(AuthorizerConfig::of(AuthorizerType::AlwaysAllow));
-        if flags.is_given("authorization-mode") {
-            findings.error("at least one authorization-mode must be passed");
-        }
+    if names.is_empty() && flags.is_given("authorization-mode") {
+        findings.error("at least one authorization-mode must be passed");
     }
     match (has(AuthorizerType::Abac), has_policies) {
         (true, false) => findings.error("authorization-mode ABAC's authorization policy file not passed"),

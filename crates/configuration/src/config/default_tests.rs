@@ -15,7 +15,7 @@ const ENABLING: &[&str] = &[
 
 /// The defaults that help texts state in words, and those words.
 const IN_WORDS: [(&str, &str, &str); 7] = [
-    ("authorization-mode", "AlwaysAllow", "If unset, AlwaysAllow"),
+    ("authorization-mode", "Node,RBAC", "If unset, Node,RBAC"),
     ("http2-max-streams-per-connection", "100", "0 means 100"),
     ("min-compatibility-version", "1.35", "one minor version below"),
     ("requestheader-extra-headers-prefix", "X-Remote-Extra-", "If empty, X-Remote-Extra-."),

@@ -34,7 +34,7 @@ use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
 pub use admission::AdmissionSettings;
 pub use authentication::{AuthenticationSettings, ServiceAccounts, TokenWebhook};
-pub use authorization::Authorization;
+pub use authorization::{Authorization, or_authorization_mode};
 pub use backup::{BackupSettings, Backups, ContinuousBackup};
 pub use cidr::Cidr;
 pub use controllers::Controllers;
@@ -202,6 +202,9 @@ impl ServerConfig {
     }
 
     fn read(flags: &Parsed) -> (Self, Vec<String>) {
+        // Differs: upstream's default is AlwaysAllow. Ours is recorded like a given flag, because an earlier release may
+        // print the command for a restored server from that record.
+        let flags = &or_authorization_mode(flags, "Node,RBAC");
         let mut findings = Findings::checking_files();
         let data_dir = data_dir(flags);
         values::check_data_dir(&data_dir, &mut findings);
@@ -213,6 +216,7 @@ impl ServerConfig {
         let features = features::gates(flags, versions, &mut findings);
         let authorization = Authorization::from_flags(flags, &features, &mut findings);
         let authentication = AuthenticationSettings::from_flags(flags, &authorization, &features, &mut findings);
+        let admission = AdmissionSettings::from_flags(flags, &authorization, &features, &mut findings);
         let logging = logging::settings(flags, &features, &mut findings);
         let peers = Peers::from_flags(flags, &features, &mut findings);
         let simulation = Simulation::from_flags(flags);
@@ -225,7 +229,7 @@ impl ServerConfig {
             authorization,
             audit: Audit::from_flags(flags, &mut findings),
             storage: Storage::from_flags(flags, &mut findings),
-            admission: AdmissionSettings::from_flags(flags, &features, &mut findings),
+            admission,
             apis: features::apis(flags, versions, &features, &mut findings),
             versions,
             services: Services::from_flags(flags, &features, &mut findings),

@@ -121,8 +121,11 @@ fn reconciler(flags: &Parsed, findings: &mut Findings) -> Reconciler {
 /// Settings for connecting to kubelets.
 #[derive(Clone, Debug)]
 pub struct Kubelet {
-    /// `--kubelet-certificate-authority`; `None` skips certificate verification, as upstream does.
+    /// `--kubelet-certificate-authority`.
     pub ca: Option<PathBuf>,
+    /// Whether the client CA takes the place of that flag. It does if it is the server's own, which signs kubelets'
+    /// certificates. With neither, they are not verified, as upstream.
+    pub uses_client_ca: bool,
     /// `--kubelet-client-certificate` and `--kubelet-client-key`; `None`: the server's own.
     pub certificate: Option<CertificateFiles>,
     /// `--kubelet-preferred-address-types`.
@@ -143,6 +146,8 @@ impl Kubelet {
         });
         Self {
             ca: findings.file(flags, "kubelet-certificate-authority"),
+            uses_client_ca: !flags.is_given("kubelet-certificate-authority")
+                && super::authentication::trusts_own_ca(flags),
             certificate: findings.pair(flags, "kubelet-client-certificate", "kubelet-client-key"),
             address_types: flags.list("kubelet-preferred-address-types"),
             port,

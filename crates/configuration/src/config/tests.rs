@@ -92,12 +92,8 @@ fn no_flags_make_a_configuration() {
     assert!(config.serving.http2);
     assert_eq!(config.serving.connection.max_streams, 100);
     assert_eq!(config.serving.shutdown.drain.as_secs(), 60);
-    assert_eq!(types(&config), [AuthorizerType::AlwaysAllow]);
-    assert_eq!(
-        config.authentication.anonymous,
-        Anonymous::Refused,
-        "strangers are refused where everything is allowed"
-    );
+    assert_eq!(types(&config), [AuthorizerType::Node, AuthorizerType::Rbac]);
+    assert_eq!(config.authentication.anonymous, Anonymous::Everywhere);
     assert_eq!(config.authentication.service_accounts.issuers, ["https://kubernetes.default.svc.cluster.local"]);
     assert!(config.storage.etcd.is_none());
     assert_eq!(config.storage.prefix, "/registry");
@@ -106,8 +102,22 @@ fn no_flags_make_a_configuration() {
     assert_eq!(config.services.node_ports, (30_000, 32_767));
     assert_eq!(config.kubelet.address_types.len(), 5);
     assert!(config.admission.plugins.contains(&"NamespaceLifecycle"));
-    assert!(!config.admission.plugins.contains(&"NodeRestriction"));
     assert!(config.without_effect.is_empty() && config.warnings.is_empty());
+}
+
+#[test]
+fn node_authorizer_implies_node_restriction() {
+    for (arguments, expected) in [
+        (&[][..], true),
+        (&["--authorization-mode=RBAC,Node"], true),
+        (&["--admission-control=NamespaceLifecycle"], true),
+        (&["--disable-admission-plugins=NodeRestriction"], false),
+        (&["--authorization-mode=RBAC"], false),
+        (&["--authorization-mode=RBAC", "--enable-admission-plugins=NodeRestriction"], true),
+    ] {
+        let plugins = configure_exactly(arguments).expect("valid").admission.plugins;
+        assert_eq!(plugins.contains(&"NodeRestriction"), expected, "{arguments:?}");
+    }
 }
 
 #[test]
@@ -395,13 +405,16 @@ fn the_front_proxy_headers_can_be_named() {
 
 #[test]
 fn authorities_of_clients_are_those_of_proxies_only_where_proxies_are_named() {
-    let block = |label: &str, content: &str| format!("-----BEGIN {label}-----\n{content}\n-----END {label}-----\n");
+    let certify = |key: &rcgen::KeyPair, name: &str| {
+        rcgen::CertificateParams::new([name.to_owned()]).unwrap().self_signed(key).unwrap().pem()
+    };
+    let [key, other_key] = [(); 2].map(|()| rcgen::KeyPair::generate().unwrap());
     let dir = tempfile::tempdir().expect("a folder");
     let write = |name: &str, text: String| {
         std::fs::write(dir.path().join(name), text).expect("written");
         dir.path().join(name).display().to_string()
     };
-    let (one, two, other) = (block("CERTIFICATE", "YQ=="), block("CERTIFICATE", "Yg=="), block("KEY", "YQ=="));
+    let (one, two) = (certify(&key, "one"), certify(&other_key, "two"));
     let check = |clients: String, proxies: String, more: &[&str], is_refused: bool| {
         let flags = [
             format!("--client-ca-file={}", write("clients", clients)),
@@ -415,7 +428,8 @@ fn authorities_of_clients_are_those_of_proxies_only_where_proxies_are_named() {
     check(format!("{two}{one}"), one.clone(), &[], true);
     check(one.clone(), one.clone(), &["--requestheader-allowed-names=front-proxy"], false);
     check(format!("\u{feff}{one}"), one.replace('\n', "\r"), &[], true);
-    check(other, one, &[], false);
+    check(certify(&key, "renewed"), one.clone(), &[], true);
+    check(key.serialize_pem(), one, &[], false);
 }
 
 #[test]
@@ -433,7 +447,7 @@ fn every_flag_that_is_read_is_in_the_table_with_the_kind_that_is_read() {
         "--cors-allowed-origins=example.com",
     ];
     let config = configure(&all).expect("is valid");
-    assert_eq!(config.admission.plugins, ["AlwaysAdmit"]);
+    assert_eq!(config.admission.plugins, ["AlwaysAdmit", "NodeRestriction"]);
     assert_eq!(config.warnings.len(), 3, "{:?}", config.warnings);
 }
 

@@ -5,7 +5,7 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use integration_tests::{Connection, Server, raw, tls_config};
+use integration_tests::{Connection, Kubelet, Server, raw, tls_config};
 use serde_json::json;
 
 use super::{
@@ -51,7 +51,7 @@ impl Cluster {
                 stream.get_mut().write_all(format!("{head}\r\n\r\n{body}").as_bytes())?;
             }
         });
-        let server = start(arguments);
+        let server = start(&[&[Kubelet::UNVERIFIED], arguments].concat());
         let status = json!({"daemonEndpoints": {"kubeletEndpoint": {"Port": port}}});
         server.made("/api/v1/nodes", json!({"metadata": {"name": "n"}, "status": status}));
         server.made(PODS, pod());

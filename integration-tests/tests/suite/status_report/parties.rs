@@ -73,6 +73,7 @@ fn calling(party: &Webhook) -> Server {
         "--audit-webhook-initial-backoff=1ms",
         &format!("--oidc-issuer-url=https://localhost:{}", party.port()),
         "--oidc-client-id=a",
+        &file_flag(&server, "kubelet-certificate-authority", &party.authority()),
         &file_flag(&server, "oidc-ca-file", &party.authority()),
         "--enable-admission-plugins=ImagePolicyWebhook",
         &file_flag(&server, "admission-control-config-file", &images.to_string()),

@@ -27,6 +27,8 @@ const SOURCES: [&str; 5] = [
 /// A name that nothing in the cluster is expected to have.
 const STRANGER: &str = "kube-apiserver-compare";
 const NEXT: &str = "Give both servers the same --authorization-* flags and files.";
+const IF_STRICTER: &str = "Give both servers the same --authorization-* flags and files. The Go server's default is \
+    --authorization-mode=AlwaysAllow.";
 
 /// May a subject do something?
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -102,7 +104,7 @@ pub(super) async fn compare(servers: &Servers, samples: &Samples<'_>, report: &m
                 subjects.insert((&question.user, &question.groups));
             }
             Outcome::Content { go: Value::Bool(true), .. } => {
-                report.differs(Area::Access, "only the Go server allows", question, NEXT);
+                report.differs(Area::Access, "only the Go server allows", question, IF_STRICTER);
             }
             Outcome::Content { .. } => report.differs(Area::Access, "only this server allows", question, NEXT),
             Outcome::EqualWhereStable(_) | Outcome::Changing => report.skipped(Area::Access, "kept changing", question),

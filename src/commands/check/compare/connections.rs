@@ -18,7 +18,8 @@ use crate::commands::check::report::counted;
 const AREA: Area = Area::Connections;
 /// The nodes that are tried until the Go server reaches one.
 const NODES: usize = 3;
-const OF_KUBELET: &str = "Check the --kubelet-* flags and the kubelet's certificate.";
+const OF_KUBELET: &str = "Check the --kubelet-* flags and the kubelet's certificate. With an empty \
+    --kubelet-certificate-authority=, it is not verified, as on the Go server.";
 
 pub(super) async fn check(servers: &Servers, ours: &TrialServer, config: &ServerConfig, report: &mut Report) {
     if let Some(issuers) = &ours.issuers {

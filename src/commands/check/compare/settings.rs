@@ -124,6 +124,10 @@ fn plugins(metrics: &str, go_minor: u32, config: &ServerConfig, report: &mut Rep
     for name in ours.difference(&go) {
         if NEWER_PLUGINS.iter().any(|(newer, since)| newer == name && go_minor < *since) {
             report.skipped(area, "on here, and newer than the Go server", name);
+        } else if is_complete && *name == "NodeRestriction" {
+            let next =
+                "The Node authorizer enables it here. To undo that, pass --disable-admission-plugins=NodeRestriction.";
+            report.differs(area, "stricter here", name, next);
         } else if is_complete {
             report.differs(area, "on only here", name, next);
         } else {
