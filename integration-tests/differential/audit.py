@@ -75,7 +75,11 @@ def without_copies(event: Json, body: Any) -> Json:
     """Marks the parts of an event that repeat the response, so that a difference there is reported once."""
     if event.get("responseObject", ...) == body:
         event = event | {"responseObject": AS_IN_BODY}
-    if isinstance(body, dict) and (status := event.get("responseStatus")):
+    status = event.get("responseStatus", {})
+    if event["level"] != "RequestResponse" and status.get("code", 0) >= 400:
+        # At these levels, this server leaves out what may quote an object.
+        event = event | {"responseStatus": {"code": status["code"]}}
+    elif isinstance(body, dict) and status:
         copies = [name for name in ("message", "details") if name in status and status[name] == body.get(name)]
         event = event | {"responseStatus": status | dict.fromkeys(copies, AS_IN_BODY)}
     return event

@@ -9,7 +9,12 @@ use std::{
     time::{Duration, Instant},
 };
 
-use apimachinery::{Str, Value, codec::json, meta::status::Status, object, schema};
+use apimachinery::{
+    Str, Value,
+    codec::json,
+    meta::status::{Quotes, Status},
+    object, schema,
+};
 use arc_swap::ArcSwapOption;
 use async_trait::async_trait;
 use generic_server::custom::CustomStrategy;
@@ -43,8 +48,28 @@ pub(super) struct Webhook {
     metrics: Arc<ConversionMetrics>,
 }
 
-/// A failed review: the kind of failure and upstream's message.
-struct Refusal(Failure, String);
+/// A failed review: the kind of failure, and the error with upstream's message.
+struct Refusal(Failure, Status);
+
+impl Refusal {
+    fn new(failure: Failure, why: String) -> Self {
+        Refusal(failure, Status::unknown_error(why))
+    }
+
+    /// Marks a failure without a response, which therefore quotes no object.
+    fn unanswered(self) -> Self {
+        Refusal(self.0, self.1.quoting(Quotes::Names))
+    }
+
+    /// Returns what `status` may say of it.
+    fn reported(&self) -> &str {
+        if self.1.quotes == Quotes::Names {
+            &self.1.message
+        } else {
+            "its response was an error or invalid, and is not shown, because it may quote credentials"
+        }
+    }
+}
 
 impl Webhook {
     /// Returns a CRD's conversion webhook, if it uses one.
@@ -88,7 +113,7 @@ impl Webhook {
 
     async fn review(&self, objects: &[Value], to: &str, what: &str) -> Result<Vec<Value>, Refusal> {
         let Some(version) = self.review else {
-            return Err(Refusal(Failure::Call, "no supported conversion review versions".to_owned()));
+            return Err(Refusal::new(Failure::Call, "no supported conversion review versions".to_owned()).unanswered());
         };
         let uid = uuid::Uuid::new_v4().to_string();
         let request = object! { "uid" => uid.as_str(), "desiredAPIVersion" => to, "objects" => objects.to_vec() };
@@ -102,7 +127,8 @@ impl Webhook {
         };
         let document = json::encode(&review);
         let limit = document.len().saturating_mul(GROWTH).saturating_add(ROOM);
-        let failed = |failure, why: String| Refusal(failure, format!("conversion webhook for {what} failed: {why}"));
+        let failed =
+            |failure, why: String| Refusal::new(failure, format!("conversion webhook for {what} failed: {why}"));
         let call = Call { timeout: TIMEOUT, limit };
         let span = traces::span("Call conversion webhook", |a| {
             a.text("custom-resource-definition", &self.definition);
@@ -113,7 +139,10 @@ impl Webhook {
         let client = self.client();
         let calling = pin!(client.call(document, call));
         let called = span.within(calling).await;
-        let body = called.map_err(|why| failed(Failure::Call, why.to_string()))?;
+        let body = called.map_err(|why| {
+            let refusal = failed(Failure::Call, why.to_string());
+            if why.code().is_none() { refusal.unanswered() } else { refusal }
+        })?;
         span.event("Request completed", |_| {});
         conversion_response::of_review(&body, version, &uid).map_err(|why| failed(Failure::Malformed, why))
     }
@@ -124,13 +153,13 @@ impl Webhook {
         if converted.len() != objects.len() {
             let (got, expected) = (converted.len(), objects.len());
             let why = format!("conversion webhook for {what} returned {got} objects, expected {expected}");
-            return Err(Refusal(Failure::Partial, why));
+            return Err(Refusal::new(Failure::Partial, why));
         }
         let pairs = objects.iter().zip(converted);
         pairs
             .map(|(original, answer)| conversion_response::checked(original, answer, to))
             .collect::<Result<_, _>>()
-            .map_err(|problem| Refusal(Failure::Invalid, problem.of(&what)))
+            .map_err(|problem| Refusal::new(Failure::Invalid, problem.of(&what)))
     }
 }
 
@@ -174,15 +203,15 @@ impl RemoteConversion for Webhook {
         let elapsed = begun.elapsed();
         let to = api_version.rsplit('/').next().unwrap_or(api_version);
         self.metrics.observe(&self.definition, &from, to, elapsed, result.as_ref().err().map(|r| r.0));
-        self.client().record(result.as_ref().err().map(|Refusal(_, why)| why.as_str()));
-        result.map_err(|Refusal(_, why)| Status::unknown_error(why))
+        self.client().record(result.as_ref().err().map(Refusal::reported));
+        result.map_err(|Refusal(_, status)| status)
     }
 
     async fn probe(&self, objects: Vec<Value>, api_version: &str) -> Result<Vec<Value>, Status> {
         if let Some(empty) = converted_if_empty(&objects, api_version) {
             return Ok(vec![empty]);
         }
-        self.converted(objects, api_version).await.map_err(|Refusal(_, why)| Status::unknown_error(why))
+        self.converted(objects, api_version).await.map_err(|Refusal(_, status)| status)
     }
 
     fn webhook_outcomes(&self) -> Option<histograms::recent::Outcomes> {

@@ -300,7 +300,7 @@ impl Recorder {
         self.tracked.as_ref().map_or(Party::Server, |tracked| tracked.attribution.party())
     }
 
-    /// Names the webhook or the policy whose refusal the client gets.
+    /// Names the webhook, the policy or the admission plugin whose refusal the client gets.
     #[doc(hidden)]
     pub fn refused_by(&self, kind: &str, name: &str) {
         if let Some(tracked) = &self.tracked {

@@ -4,7 +4,7 @@ use apimachinery::{
     meta::{
         go_text::quote,
         gvk::GroupResource,
-        status::{Details, Status},
+        status::{Details, Quotes, Status},
     },
     request::RequestInfo,
 };
@@ -39,7 +39,9 @@ pub fn refusal_of(info: &RequestInfo, user: &User, reason: &str) -> Status {
     let user = quote(&user.name);
     if !info.is_resource {
         let what = escape(&format!("User {user} cannot {} path {}", info.method, quote(&info.path)));
-        return Status::new(403, "Forbidden", format!("forbidden: {what}{because}")).with_details(Details::default());
+        return Status::new(403, "Forbidden", format!("forbidden: {what}{because}"))
+            .with_details(Details::default())
+            .quoting(Quotes::Verdict);
     }
     let resource = GroupResource::new(info.group.clone(), info.resource.clone());
     let what = if info.subresource.is_empty() {
@@ -54,7 +56,7 @@ pub fn refusal_of(info: &RequestInfo, user: &User, reason: &str) -> Status {
     };
     let (verb, what, group) = (info.verb_name(), quote(&what), quote(&info.group));
     let why = escape(&format!("User {user} cannot {verb} resource {what} in API group {group}{place}"));
-    Status::forbidden(&resource, &info.name, why + &because)
+    Status::forbidden(&resource, &info.name, why + &because).quoting(Quotes::Verdict)
 }
 
 /// Escapes a string for HTML.

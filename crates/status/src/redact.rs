@@ -1,7 +1,7 @@
 //! Removes credentials from messages, by their form.
 //!
-//! What may quote a Secret or a client's token is never recorded. This is for the rest, such as a webhook's error page
-//! that repeats the headers of its request.
+//! What may quote an object or a client's token is never recorded. This is for the rest, such as the URL of a peer that
+//! cannot be reached.
 
 /// What precedes a credential. `eyJ` begins every JWT, and `?` the query of a URL.
 const MARKERS: [&str; 5] = ["Bearer ", "Bearer%20", "Basic ", "eyJ", "?"];

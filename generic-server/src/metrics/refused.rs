@@ -40,7 +40,7 @@ pub struct RefusedRequests {
     /// For a kubelet, the object's namespace and name. It gets 403 for each pod that is gone, which is no lasting refusal.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub object: String,
-    /// The webhook or policy that refused, such as `webhook pods.example.com`.
+    /// The webhook, policy or admission plugin that refused, such as `webhook pods.example.com`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub refused_by: Option<String>,
     /// The number of refusals in the last twenty minutes.
@@ -53,7 +53,7 @@ pub struct RefusedRequests {
     pub address: Option<IpAddr>,
     /// The status code.
     pub code: u16,
-    /// The error's message.
+    /// The error's message, or only its reason and fields if it may quote an object.
     pub message: String,
 }
 
@@ -87,27 +87,6 @@ pub(super) fn is_refusal(code: StatusCode, status: Option<&Status>, subresource:
         }
         _ => code.as_u16() >= 400,
     }
-}
-
-/// Returns an error about a request's body without what it quotes, since any field may hold a credential. Only the
-/// object's `name` stays. The lines after the first are a diff.
-pub(super) fn without_values(message: &str, name: &str) -> String {
-    let (mut kept, mut rest) = (String::new(), message.lines().next().unwrap_or_default());
-    while let Some((before, after)) = rest.split_once('"').filter(|_| kept.len() < MAX_MESSAGE) {
-        let mut is_escaped = false;
-        let end = after.find(|c| {
-            let ends = c == '"' && !is_escaped;
-            is_escaped = c == '\\' && !is_escaped;
-            ends
-        });
-        let (quoted, later) = end.map_or((after, ""), |end| (&after[..end], &after[end + 1..]));
-        kept.extend([before, "\"", if quoted == name { name } else { "..." }, "\""]);
-        rest = later;
-    }
-    if kept.len() < MAX_MESSAGE {
-        kept += rest;
-    }
-    kept
 }
 
 #[derive(Default)]
@@ -229,17 +208,6 @@ mod tests {
             }
         }
         assert_eq!(Vec::from_iter(table.list(0).into_iter().map(|it| it.user)), ["controller"]);
-    }
-
-    #[test]
-    fn quoted_values_are_left_out() {
-        for (message, expected) in [
-            ("Pod \"web\" is invalid: spec: Forbidden\n- \"old\"\n+ new", "Pod \"web\" is invalid: spec: Forbidden"),
-            (r#"Invalid value: "{\"a\":\"b\\\"\"}\\": no "x"#, r#"Invalid value: "...": no "...""#),
-            ("spec.replicas: Invalid value: -1", "spec.replicas: Invalid value: -1"),
-        ] {
-            assert_eq!(without_values(message, "web"), expected);
-        }
     }
 
     #[test]

@@ -1,13 +1,15 @@
 //! The requests of the last minutes, by time and by client. As metrics, clients would make too many series.
 
 use std::{
-    borrow::Cow,
     net::IpAddr,
     sync::{Arc, Mutex, PoisonError},
     time::{Duration, Instant},
 };
 
-use apimachinery::Str;
+use apimachinery::{
+    Str,
+    meta::{Quotes, Status},
+};
 use audit::{Party, Recorder};
 use auth::User;
 use authn::Refusal;
@@ -20,10 +22,10 @@ use super::{
     apis::{ApiOperation, Apis, Routed},
     clients::{ClientTraffic, Clients, Counts, MINUTES, Sample},
     labels::Labels,
-    refused::{Refused, RefusedRequests, is_refusal, without_values},
+    refused::{Refused, RefusedRequests, is_refusal},
 };
 use crate::{
-    recorded::SentError,
+    recorded::{Exposure, SentError},
     request::Request,
     response::{Response, sent_status},
     transport::Peer,
@@ -134,7 +136,6 @@ impl Traffic {
             address: request.extensions.get::<Peer>().map(|peer| peer.remote.ip().to_canonical()),
             user: None,
             is_throttled: false,
-            is_confidential: matches!(&*info.resource, "secrets" | "tokenreviews") || &*info.subresource == "token",
             routed: None,
             response: None,
         }
@@ -156,8 +157,6 @@ pub(crate) struct TrafficGuard<'a> {
     pub(crate) address: Option<IpAddr>,
     pub(crate) user: Option<Arc<User>>,
     pub(crate) is_throttled: bool,
-    /// Whether its body has credentials, which a webhook's or a decoder's error may quote.
-    is_confidential: bool,
     routed: Option<Routed>,
     /// The response's status, and the time until it began.
     response: Option<(StatusCode, Duration)>,
@@ -181,11 +180,11 @@ impl TrafficGuard<'_> {
     }
 
     /// Records the response, and the time until it began.
-    pub(crate) fn answered(&mut self, response: &Response, elapsed: Duration) {
+    pub(crate) fn answered(&mut self, response: &Response, elapsed: Duration, exposure: Exposure) {
         let code = response.status();
         self.response = Some((code, elapsed));
         if is_refusal(code, sent_status(response), &self.subresource) && !self.is_health_check() {
-            self.count_refusal(response);
+            self.count_refusal(response, exposure);
         }
         let has_failed = match code {
             // This server has accepted the client, so the backend refuses this server's own credentials.
@@ -197,11 +196,23 @@ impl TrafficGuard<'_> {
         if !has_failed {
             return self.record(elapsed, None);
         }
-        let message = message_of(response, self.is_confidential);
-        self.record(elapsed, Some(&format!("{}: {}", code.as_u16(), message.trim_end())));
+        self.record(elapsed, Some(&format!("{}: {}", code.as_u16(), self.message_of(response, exposure))));
     }
 
-    fn count_refusal(&self, response: &Response) {
+    /// Returns what a report may say of an error.
+    fn message_of(&self, response: &Response, exposure: Exposure) -> String {
+        match (sent_status(response), response.extensions().get::<SentError>()) {
+            (Some(status), _) => exposure.reported(status, &self.recorder),
+            (None, Some(SentError(text))) => {
+                // Plain text comes from pages and from failures to reach a backend.
+                let status = Status::new(response.status().as_u16(), "", String::from_utf8_lossy(text).trim_end());
+                exposure.reported(&status.quoting(Quotes::Names), &self.recorder)
+            }
+            (None, None) => "the request was proxied to another server".to_owned(),
+        }
+    }
+
+    fn count_refusal(&self, response: &Response, exposure: Exposure) {
         let Some(user) = self.user.as_ref().filter(|user| !user.is_anonymous()) else { return };
         let mut resource = self.target.to_string();
         for (separator, part) in [('.', &self.group), ('/', &self.subresource)] {
@@ -209,29 +220,17 @@ impl TrafficGuard<'_> {
                 resource = format!("{resource}{separator}{part}");
             }
         }
-        // Nothing reads a body before its handler, so a missing permission is shown for Secrets too.
-        let is_confidential = self.is_confidential && self.routed.is_some();
-        let (code, refused_by) = (response.status(), self.recorder.refuser());
-        let message = message_of(response, is_confidential);
-        let is_about_body = matches!(code, StatusCode::BAD_REQUEST | StatusCode::UNPROCESSABLE_ENTITY)
-            || self.recorder.blamed() == Party::Client;
-        let message = if is_about_body && refused_by.is_none() {
-            let details = sent_status(response).and_then(|status| status.details.as_deref());
-            without_values(&message, details.map_or(&self.name, |details| &details.name))
-        } else {
-            message.trim_end().to_owned()
-        };
         let is_per_object = user.in_group("system:nodes") && !self.name.is_empty();
         let refusal = RefusedRequests {
             user: user.name.to_string(),
             verb: self.verb.to_owned(),
             resource,
             object: if is_per_object { format!("{}/{}", self.namespace, self.name) } else { String::new() },
-            refused_by,
+            refused_by: self.recorder.refuser(),
             user_agent: String::from_utf8_lossy(self.agent()).into_owned(),
             address: self.address,
-            code: code.as_u16(),
-            message,
+            code: response.status().as_u16(),
+            message: self.message_of(response, exposure),
             ..RefusedRequests::default()
         };
         self.traffic.refused.count(refusal, self.traffic.started.elapsed().as_secs());
@@ -259,16 +258,6 @@ impl TrafficGuard<'_> {
             }
             _ => outcomes.succeeded(now),
         }
-    }
-}
-
-/// Returns what a report may say of an error.
-fn message_of(response: &Response, is_confidential: bool) -> Cow<'_, str> {
-    match (sent_status(response), response.extensions().get::<SentError>()) {
-        _ if is_confidential => "the message is not shown, because it may quote credentials".into(),
-        (Some(status), _) => status.message.as_str().into(),
-        (None, Some(SentError(text))) => String::from_utf8_lossy(text),
-        (None, None) => "the request was proxied to another server".into(),
     }
 }
 

@@ -24,7 +24,7 @@ use super::{StepRecorder, Stop};
 use crate::{
     metrics::PipelineStep,
     negotiate::Accepted,
-    recorded::{Completion, OfTunnel, SentStatus, Shown, managed_fields},
+    recorded::{Completion, Exposure, OfTunnel, SentStatus, Shown, managed_fields},
     request::{Request, source_ips},
     response,
     response::Response,
@@ -65,7 +65,9 @@ pub(super) async fn around(
             audit.answered(200, None);
             note(audit, vec![json.clone()], false);
         }
-        Err(status) => audit.answered(status.code, Some(Arc::new(status.clone()))),
+        Err(status) => {
+            audit.answered(status.code, Some(Exposure::of(&request.info).audited(Arc::new(status.clone()), audit)));
+        }
     }
     audit.emit(Stage::ResponseComplete).wait_until(deadline).await;
     result.map(drop)
@@ -129,6 +131,8 @@ pub(super) struct Answered {
     pub(super) is_early: bool,
     /// Whether errors can be sent in an encoding that the client accepts. Upstream records only those.
     pub(super) is_negotiated: bool,
+    /// What its errors may quote.
+    pub(super) exposure: Exposure,
     /// The panic message, if the request panicked.
     pub(super) panicked: Option<String>,
     /// When the response, or the status to build it from, became available.
@@ -148,7 +152,7 @@ impl Answered {
         if let Some(panic) = self.panicked {
             let message = format!("APIServer panic'd: {panic}");
             let status = Status::new(500, reason::INTERNAL_ERROR, message);
-            self.audit.answered(500, Some(Arc::new(status)));
+            self.audit.answered(500, Some(self.exposure.audited(Arc::new(status), &self.audit)));
             self.audit.emit(Stage::Panic).wait_until(self.patience).await;
             return response;
         }
@@ -162,7 +166,7 @@ impl Answered {
         if let Some(status) = status.as_ref().filter(|_| self.audit.wants_response()) {
             wanted = Some(Shown::json(vec![json::encode_document(&status.0.to_value()).into()]));
         }
-        self.audit.answered(code, status.map(|status| status.0));
+        self.audit.answered(code, status.map(|status| self.exposure.audited(status.0, &self.audit)));
         let in_memory = response.body().is_in_memory();
         let response = match wanted {
             Some(Shown::Json { pieces, is_lean }) => {

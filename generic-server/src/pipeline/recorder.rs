@@ -11,6 +11,7 @@ use super::{Pipeline, Stop, audit, trace::Trace};
 use crate::{
     flow_control::is_mutating,
     metrics::{Handler, PipelineStep, RequestGuard, TrafficGuard, step_took},
+    recorded::Exposure,
     request::Request,
     response::{Response, is_of_router},
 };
@@ -33,6 +34,8 @@ pub(super) struct StepRecorder<'a> {
     /// Whether the request was rejected before its user was known.
     is_early: bool,
     is_authorized: bool,
+    /// What its errors may quote once it is authorized.
+    exposure: Exposure,
 }
 
 impl<'a> StepRecorder<'a> {
@@ -50,6 +53,7 @@ impl<'a> StepRecorder<'a> {
             deadline: None,
             is_early: false,
             is_authorized: false,
+            exposure: Exposure::of(&request.info),
         }
     }
 
@@ -171,6 +175,7 @@ impl<'a> StepRecorder<'a> {
             lasts: self.counted.lasts,
             is_early: self.is_early,
             is_negotiated,
+            exposure: self.exposure(),
             panicked,
             made,
             patience: self.audit_deadline(),
@@ -181,7 +186,8 @@ impl<'a> StepRecorder<'a> {
     pub(super) fn finish(mut self, response: Response) -> Response {
         let now = Instant::now();
         let elapsed = now.saturating_duration_since(self.received);
-        self.client.answered(&response, elapsed);
+        let exposure = self.exposure();
+        self.client.answered(&response, elapsed, exposure);
         tracing::debug!(
             status = response.status().as_u16(),
             ?elapsed,
@@ -192,6 +198,10 @@ impl<'a> StepRecorder<'a> {
             "request completed"
         );
         self.counted.answered(response, now)
+    }
+
+    fn exposure(&self) -> Exposure {
+        if self.is_authorized { self.exposure } else { Exposure::Unhandled }
     }
 
     fn next_lap(&mut self) -> Duration {

@@ -1,5 +1,6 @@
 //! Response extensions for components that record responses: the Status or object sent, and any tunnel opened.
 
+mod disclosure;
 pub(crate) mod managed_fields;
 
 use std::sync::{Arc, Mutex, PoisonError};
@@ -8,6 +9,7 @@ use apimachinery::meta::status::Status;
 use audit::{Recorder, Stage};
 use bytes::Bytes;
 
+pub(crate) use self::disclosure::Exposure;
 use crate::negotiate::Accepted;
 
 /// A response extension holding the Status that is sent.

@@ -39,6 +39,7 @@ mod emulated_rules;
 mod emulation;
 mod encryption;
 mod envtest;
+mod error_disclosure;
 mod etcd;
 mod etcd_addresses;
 mod etcd_cost;

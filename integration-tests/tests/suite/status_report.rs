@@ -265,12 +265,12 @@ fn only_administrators_may_ask() {
 }
 
 #[test]
-fn webhook_errors_stay_text_and_clear() {
+fn webhook_errors_are_hidden_and_clear() {
     let server = Server::start();
     let webhook = Webhook::start(&["localhost"], |review| match &review["request"]["object"]["data"] {
         Value::Null => Answer::Json(crate::kube_rs::allow(&review)),
         data => {
-            let message = format!("<script>\x1b[2J\u{9b}\u{202e}\nforged {data}");
+            let message = data.to_string();
             let status = json!({"kind": "Status", "apiVersion": "v1", "status": "Failure", "message": message});
             Answer::Raw(500, status.to_string())
         }
@@ -283,17 +283,27 @@ fn webhook_errors_stay_text_and_clear() {
         assert!(refusal.contains(value), "{refusal}");
     }
     let hidden = ["AdmissionWebhook", "secrets.example.com", "not shown"];
-    expect(&server, &[hidden, ["AdmissionWebhook", "configmaps.example.com", "<script>\x1b[2J\u{9b}\u{202e}\n"]]);
+    expect(&server, &[hidden, ["AdmissionWebhook", "configmaps.example.com", "had the code 500"]]);
     for output in ["text", "json", "html"].map(|format| printed(&server, format)) {
-        assert!(output.contains("harmless") && !output.contains("aHVudGVy"), "{output}");
-        assert!(!output.contains(['\x1b', '\u{9b}', '\u{202e}']) && !output.contains("\nforged"), "{output}");
+        assert!(!output.contains("harmless") && !output.contains("aHVudGVy"), "{output}");
     }
-    assert!(!printed(&server, "html").contains("<script"));
 
     server.made(&format!("{MAPS}?dryRun=All"), json!({"metadata": {"name": "a"}}));
     expect(&server, &[hidden]);
     change(&server, "DELETE", &format!("{HOOKS}/secrets"), None);
     expect(&server, &[]);
+}
+
+#[test]
+fn foreign_text_stays_text() {
+    let server = Server::start();
+    let forged = "/%3Cscript%3E%1b[2J%c2%9b%e2%80%ae%0Aforged";
+    (0..10).for_each(|_| assert_eq!(server.ask("bobtoken", "GET", forged, None).status, 403));
+    for output in ["text", "json", "html"].map(|format| printed(&server, format)) {
+        assert!(output.contains("forged") && !output.contains("\nforged"), "{output}");
+        assert!(!output.contains(['\x1b', '\u{9b}', '\u{202e}']), "{output}");
+    }
+    assert!(!printed(&server, "html").contains("<script"));
 }
 
 #[test]

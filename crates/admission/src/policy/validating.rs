@@ -10,7 +10,7 @@ use apimachinery::{
     codec::json,
     meta::{
         refusal::{RefusalCause, record},
-        status::{Cause, Status},
+        status::{Cause, Quotes, Status},
     },
 };
 use async_trait::async_trait;
@@ -84,6 +84,8 @@ struct Finding {
     index: usize,
     message: String,
     reason: Str,
+    /// Whether the message is the policy's own text. An expression's result or error may quote the object.
+    is_fixed: bool,
     /// Whether evaluation itself failed.
     is_error: bool,
     /// Whether the failure is ignored and only counted in metrics.
@@ -106,7 +108,8 @@ struct Findings {
 
 impl Findings {
     fn failure(message: String, fail: bool) -> Self {
-        let finding = Finding { index: 0, message, reason: Str::default(), is_error: true, is_ignored: !fail };
+        let finding =
+            Finding { index: 0, message, reason: Str::default(), is_fixed: false, is_error: true, is_ignored: !fail };
         Findings { findings: vec![finding], ..Findings::default() }
     }
 }
@@ -163,13 +166,21 @@ impl Policy<Validations> {
                 (Ok(false), None) => {
                     let message = messages[i].clone().unwrap_or_else(|| validation.plain_message());
                     let reason = validation.reason.clone();
-                    findings.push(Finding { index: i, message, reason, is_error: false, is_ignored: false });
+                    let is_fixed = messages[i].is_none();
+                    findings.push(Finding { index: i, message, reason, is_fixed, is_error: false, is_ignored: false });
                     continue;
                 }
             };
             let ignored = !self.fail;
             let reason = Str::default();
-            findings.push(Finding { index: i, message: error, reason, is_error: true, is_ignored: ignored });
+            findings.push(Finding {
+                index: i,
+                message: error,
+                reason,
+                is_fixed: false,
+                is_error: true,
+                is_ignored: ignored,
+            });
         }
         Findings { findings, ..Findings::default() }
     }
@@ -259,11 +270,18 @@ impl Notes {
     }
 }
 
-/// Formats a failed validation for the audit log.
-fn failure_note(policy: &str, binding: &Binding, finding: &Finding) -> String {
+/// Formats a failed validation for the audit log. Only an event that records objects gets a message that may quote one.
+fn failure_note(policy: &Policy<Validations>, binding: &Binding, finding: &Finding, level: audit::Level) -> String {
+    let message = if finding.is_fixed || level == audit::Level::RequestResponse {
+        finding.message.clone()
+    } else if finding.is_error {
+        "the evaluation failed; its error is not shown, because it may quote credentials".to_owned()
+    } else {
+        policy.work.validations[finding.index].plain_message()
+    };
     let mut out = Vec::new();
     for (key, value) in
-        [("{\"message\":", finding.message.as_str()), (",\"policy\":", policy), (",\"binding\":", &binding.name)]
+        [("{\"message\":", message.as_str()), (",\"policy\":", &policy.name), (",\"binding\":", &binding.name)]
     {
         out.extend_from_slice(key.as_bytes());
         json::write_string(&mut out, value);
@@ -290,6 +308,8 @@ pub(crate) struct Validating {
 struct Refusal {
     /// Its message, its reason and its policy.
     first: Option<(String, Str, Str)>,
+    /// What its message may quote.
+    quotes: Quotes,
     /// The messages of the later ones, if they are wanted.
     others: Option<Vec<String>>,
 }
@@ -334,7 +354,7 @@ impl Refusal {
         let status = a.forbidden(object, &message);
         let messages = [message].into_iter().chain(self.others.into_iter().flatten());
         let status = messages.fold(status, |status, message| status.with_cause(Cause { message, ..Cause::default() }));
-        Err(Status { code, reason, ..status })
+        Err(Status { code, reason, quotes: self.quotes, ..status })
     }
 }
 
@@ -360,7 +380,8 @@ impl Validating {
         warnings: &mut Vec<String>,
     ) -> Result<(), Status> {
         let Some(mut found) = self.engine.begin(a, object).await? else { return Ok(()) };
-        let mut refusal = Refusal { first: None, others: self.engine.is_offline.then(Vec::new) };
+        let mut refusal =
+            Refusal { first: None, quotes: Quotes::Content, others: self.engine.is_offline.then(Vec::new) };
         let mut notes = Notes::default();
         for step in self.engine.plan(&mut found, hooks).await? {
             match step {
@@ -407,7 +428,7 @@ impl Validating {
             self.act((policy, binding), finding, elapsed, warnings, refusal);
             let is_noted = !finding.is_ignored && binding.actions.iter().any(|action| action == "Audit");
             if is_noted && notes.failures.len() < MAX_FAILURES {
-                notes.failures.push(failure_note(&policy.name, binding, finding));
+                notes.failures.push(failure_note(policy, binding, finding, found.subject.a.audit.level()));
             }
         }
         for (key, value) in findings.notes {
@@ -446,6 +467,9 @@ impl Validating {
                         kind: None,
                     });
                     let causes = [cause()].into_iter().chain(rule);
+                    if finding.is_fixed && refusal.first.is_none() {
+                        refusal.quotes = Quotes::Peer;
+                    }
                     refusal.add(&policy.name, Some(binding), &finding.message, &finding.reason, causes);
                     observe("deny");
                 }

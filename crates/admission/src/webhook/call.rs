@@ -5,7 +5,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use apimachinery::{Str, Value, meta::status::Status};
+use apimachinery::{
+    Str, Value,
+    meta::status::{Quotes, Status},
+};
 use generic_server::{
     audit::{self, Party},
     response::deadline_exceeded,
@@ -15,7 +18,6 @@ use traces::Span;
 
 use crate::{
     engine::MatchedWrite,
-    matching::is_review,
     webhook::{
         Target, Webhooks, review,
         review::{Answer, Unreadable},
@@ -32,6 +34,8 @@ const LIMIT: usize = 16 << 20;
 pub(super) enum Failure {
     /// A failed call, subject to the failure policy, with the status code for metrics.
     Call(String, u16),
+    /// A failed call whose response had this error code.
+    ErrorPage(String, u16),
     /// A failed call that got no whole response, so its message quotes none.
     Unanswered(String),
     /// A rejection by the webhook.
@@ -43,10 +47,11 @@ pub(super) enum Failure {
 impl Failure {
     /// Returns the status sent to the client.
     pub(super) fn into_status(self, hook: &str) -> Status {
+        let failed = |why| Status::internal_error(format!("failed calling webhook {hook:?}: {why}"));
         match self {
-            Failure::Call(why, _) | Failure::Unanswered(why) => {
-                Status::internal_error(format!("failed calling webhook {hook:?}: {why}"))
-            }
+            Failure::Call(why, _) => failed(why),
+            Failure::ErrorPage(why, _) => failed(why).quoting(Quotes::Peer),
+            Failure::Unanswered(why) => failed(why).quoting(Quotes::Names),
             Failure::Rejected(status) | Failure::Broken(status) => *status,
         }
     }
@@ -54,7 +59,7 @@ impl Failure {
     /// Returns the error type and status code for metrics.
     fn label(&self) -> (&'static str, u16) {
         match self {
-            Failure::Call(_, code) => ("calling_webhook_error", *code),
+            Failure::Call(_, code) | Failure::ErrorPage(_, code) => ("calling_webhook_error", *code),
             Failure::Unanswered(_) => ("calling_webhook_error", 503),
             Failure::Rejected(status) => ("no_error", status.code),
             Failure::Broken(_) => ("apiserver_internal_error", 0),
@@ -119,7 +124,7 @@ impl Webhooks {
         let a = found.subject.a;
         if a.dry_run && !hook.allows_dry_run {
             let why = format!("admission webhook {:?} does not support dry run", hook.name.as_str());
-            return Err(Failure::Broken(Box::new(Status::bad_request(why))));
+            return Err(Failure::Broken(Box::new(Status::bad_request(why).quoting(Quotes::Names))));
         }
         let Some(version) = hook.review else {
             let why = "could not create admission objects: webhook does not accept known AdmissionReview versions (v1, \
@@ -143,13 +148,12 @@ impl Webhooks {
         }
         pending.has_ended = true;
         drop(pending);
-        let failed = |why: String, code| Failure::Call(format!("failed to call webhook: {why}"), code);
         let body = body.map_err(|error| match error.code() {
-            Some(code) => failed(error.to_string(), code),
+            Some(code) => Failure::ErrorPage(format!("failed to call webhook: {error}"), code),
             None => Failure::Unanswered(format!("failed to call webhook: {error}")),
         })?;
         review::answer(version, &uid, mutating, &body).map_err(|unreadable| match unreadable {
-            Unreadable::Undecodable(why) => failed(why, 503),
+            Unreadable::Undecodable(why) => Failure::Call(format!("failed to call webhook: {why}"), 503),
             Unreadable::Invalid(why) => Failure::Call(format!("received invalid webhook response: {why}"), 503),
         })
     }
@@ -164,7 +168,8 @@ impl Webhooks {
     ) -> bool {
         let (hook, operation) = (target.hook, found.subject.a.operation);
         record(hook, found, result.as_ref().err());
-        let ignored = matches!(result, Err(Failure::Call(..) | Failure::Unanswered(_))) && !hook.fail;
+        let ignored =
+            matches!(result, Err(Failure::Call(..) | Failure::ErrorPage(..) | Failure::Unanswered(_))) && !hook.fail;
         let (error, code) = result.as_ref().err().map_or(("", 200), Failure::label);
         let rejected = result.is_err() && !ignored;
         self.metrics.called(&hook.name, self.kind, operation, rejected, code, begun.elapsed());
@@ -173,7 +178,9 @@ impl Webhooks {
             found.subject.a.audit.blame(if is_denial { Party::Monitored } else { Party::Webhook });
             self.metrics.rejected(&hook.name, self.kind, operation, error, code);
         }
-        if let (Err(Failure::Call(why, _) | Failure::Unanswered(why)), true) = (result, ignored) {
+        if let (Err(Failure::Call(why, _) | Failure::ErrorPage(why, _) | Failure::Unanswered(why)), true) =
+            (result, ignored)
+        {
             tracing::warn!(
                 webhook = %hook.name,
                 error = %why,
@@ -185,28 +192,26 @@ impl Webhooks {
     }
 }
 
-/// Records whether a webhook works, after a call.
+/// Records whether a webhook works, after a call. `status` shows this, so it has nothing of a response but its code.
 fn record(hook: &Hook, found: &MatchedWrite<'_>, failure: Option<&Failure>) {
-    const HIDDEN: &str = "its response was an error or invalid, and is not shown because it may quote credentials";
+    const HIDDEN: &str = "is not shown, because it may quote credentials";
     let a = found.subject.a;
-    let is_confidential = || a.row.strategy.is_confidential() || is_review(a.row);
     let error = match failure {
         Some(Failure::Rejected(status)) if status.code >= 500 => {
-            hook.crashes.extend(a, &found.documents.object, if is_confidential() { HIDDEN } else { &status.message });
+            hook.crashes.extend(a, &found.documents.object);
             None
         }
         None | Some(Failure::Rejected(_)) => {
             hook.crashes.end(a, failure.is_none());
             None
         }
-        Some(Failure::Unanswered(why)) => Some(why.as_str()),
+        Some(Failure::Unanswered(why)) => Some(why.clone()),
         // The request was at fault, and no call was made.
         Some(Failure::Broken(status)) if status.code != 500 => return,
-        Some(_) if is_confidential() => Some(HIDDEN),
-        Some(Failure::Call(why, _)) => Some(why.as_str()),
-        Some(Failure::Broken(status)) => Some(status.message.as_str()),
+        Some(Failure::ErrorPage(_, code)) => Some(format!("its response had the code {code}, and {HIDDEN}")),
+        Some(Failure::Call(..) | Failure::Broken(_)) => Some(format!("its response was invalid, and {HIDDEN}")),
     };
-    hook.client.record(error);
+    hook.client.record(error.as_deref());
 }
 
 /// Returns the timeout of a call: the webhook's own or what is left of the request's, rounded up to whole seconds.
@@ -250,7 +255,7 @@ fn refusal(name: &str, result: &Value) -> Status {
         (message, _) => format!("{denied}: {message}"),
     };
     let status = Status::from_value(&own).unwrap_or_else(|| Status::new(code, "", ""));
-    Status { code, message, reason: Str::from(text("reason")), ..status }
+    Status { code, message, reason: Str::from(text("reason")), quotes: Quotes::Peer, ..status }
 }
 
 #[cfg(test)]

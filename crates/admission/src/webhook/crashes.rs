@@ -38,13 +38,11 @@ struct Streak {
     /// The hashes of the first objects.
     objects: HashSet<u64>,
     last: Instant,
-    message: String,
 }
 
 impl Crashes {
     /// Records a denial with a 5xx.
-    pub(super) fn extend(&self, a: &Attributes<'_>, object: &Value, message: &str) {
-        let message = message.chars().take(800).collect();
+    pub(super) fn extend(&self, a: &Attributes<'_>, object: &Value) {
         let key = key(a);
         let mut streaks = lock(&self.streaks);
         streaks.retain(|_, streak| streak.last.elapsed() < RETENTION);
@@ -56,7 +54,7 @@ impl Crashes {
             let attempt = (name.is_empty() || !self.has_admitted.load(Relaxed)).then_some(count);
             objects.insert(streaks.hasher().hash_one((a.namespace, name, attempt)));
         }
-        streaks.insert(key, Streak { count: count + 1, objects, last: Instant::now(), message });
+        streaks.insert(key, Streak { count: count + 1, objects, last: Instant::now() });
     }
 
     /// Records any other verdict.
@@ -72,9 +70,9 @@ impl Crashes {
     pub(super) fn describe(&self) -> Option<String> {
         let streaks = lock(&self.streaks);
         let crashes = streaks.iter().filter(|(_, it)| it.objects.len() > TOLERATED && it.last.elapsed() < RETENTION);
-        let ((_, resource, _, operation), Streak { count, message, .. }) = crashes.max_by_key(|(_, it)| it.count)?;
+        let ((_, resource, _, operation), Streak { count, .. }) = crashes.max_by_key(|(_, it)| it.count)?;
         let operation = operation.name();
-        Some(format!("It has denied the last {count} requests to {operation} {resource} with a 5xx code: {message}"))
+        Some(format!("It has denied the last {count} requests to {operation} {resource} with a 5xx code."))
     }
 }
 

@@ -27,5 +27,5 @@ pub use field_error::{BadValue, FieldError, FieldErrorKind};
 pub use gvk::{GrRef, GroupKind, GroupResource, GroupVersion, GroupVersionKind, GroupVersionResource, GvkRef, GvrRef};
 pub use quantity::{Quantity, QuantityError};
 pub use selector::{FieldSelector, LabelSelector};
-pub use status::{Cause, Details, Status};
+pub use status::{Cause, Details, Quotes, Status};
 pub use time::{TimeForm, Timestamp};

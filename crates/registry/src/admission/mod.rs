@@ -15,7 +15,7 @@ use apimachinery::{
     Str, Value,
     meta::{
         GroupResource, Meta, names,
-        status::{Cause, Status},
+        status::{Cause, Quotes, Status},
     },
     object,
 };
@@ -146,7 +146,7 @@ impl Attributes<'_> {
     pub fn namespace_terminating(&self, object: &Value) -> Status {
         let namespace = self.namespace;
         let why = format!("unable to create new content in namespace {namespace} because it is being terminated");
-        self.forbidden(object, why).with_cause(Cause {
+        self.forbidden(object, why).quoting(Quotes::Names).with_cause(Cause {
             reason: "NamespaceTerminating".into(),
             message: format!("namespace {namespace} is being terminated"),
             field: "metadata.namespace".into(),
@@ -225,6 +225,7 @@ pub struct Chain {
 
 /// A plugin and its latency metrics for one step.
 struct Measured {
+    name: &'static str,
     plugin: Arc<dyn Admission>,
     times: Option<Times>,
 }
@@ -236,7 +237,7 @@ impl Chain {
         let of = |step: Steps| {
             let takes_part = |plugin: &dyn Admission| plugin.steps() == step || plugin.steps() == Steps::Both;
             let plugins = plugins.iter().filter(|(_, plugin)| takes_part(&**plugin));
-            plugins.map(|(name, plugin)| Measured { plugin: plugin.clone(), times: times(Some(*name)) }).collect()
+            plugins.map(|(name, plugin)| Measured { name, plugin: plugin.clone(), times: times(Some(*name)) }).collect()
         };
         Chain { mutating: of(Steps::Mutate), validating: of(Steps::Validate), together: times(None) }
     }
@@ -248,12 +249,12 @@ impl Chain {
         warnings: &mut Vec<String>,
     ) -> Result<(), Status> {
         let mut clock = Clock::start();
-        for Measured { plugin, times } in &self.mutating {
+        for Measured { name, plugin, times } in &self.mutating {
             if plugin.is_noop_for(a) {
                 continue;
             }
             let answer = plugin.mutate(a, object, warnings).await;
-            clock.lap(times.as_ref(), Step::Mutate, a.operation, answer)?;
+            clock.lap(times.as_ref(), Step::Mutate, a.operation, answer).inspect_err(|_| name_refuser(a, name))?;
         }
         Ok(())
     }
@@ -265,14 +266,21 @@ impl Chain {
         warnings: &mut Vec<String>,
     ) -> Result<(), Status> {
         let mut clock = Clock::start();
-        for Measured { plugin, times } in &self.validating {
+        for Measured { name, plugin, times } in &self.validating {
             if plugin.is_noop_for(a) {
                 continue;
             }
             let answer = plugin.validate(a, object, warnings).await;
-            clock.lap(times.as_ref(), Step::Validate, a.operation, answer)?;
+            clock.lap(times.as_ref(), Step::Validate, a.operation, answer).inspect_err(|_| name_refuser(a, name))?;
         }
         Ok(())
+    }
+}
+
+/// Records that a plugin has refused a write, unless it has named one of its webhooks or policies.
+fn name_refuser(a: &Attributes<'_>, plugin: &str) {
+    if a.audit.refuser().is_none() {
+        a.audit.refused_by("plugin", plugin);
     }
 }
 

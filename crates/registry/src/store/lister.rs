@@ -18,7 +18,7 @@ use apimachinery::{
     Str, Value,
     meta::{
         gvk::{GroupKind, GroupResource},
-        status::Status,
+        status::{Quotes, Status},
     },
     schema::raw,
 };
@@ -294,7 +294,7 @@ impl Lister {
             CacheEntry::Object(object) => Ok(object),
             CacheEntry::Broken(broken) => {
                 let name = broken.key.strip_prefix(self.prefix()).unwrap_or_default();
-                Err(self.unknown(format_args!("{name:?} is unreadable: {}", broken.error)))
+                Err(self.unknown(format_args!("{name:?} is unreadable: {}", broken.error)).quoting(Quotes::Content))
             }
         }
     }

@@ -34,7 +34,11 @@ mod versions;
 
 use std::{ops::Deref, sync::Arc};
 
-use apimachinery::{Value, codec::json, meta::status::Status};
+use apimachinery::{
+    Value,
+    codec::json,
+    meta::status::{Quotes, Status},
+};
 use audit::Recorder;
 use auth::User;
 use backend::Committed;
@@ -213,7 +217,8 @@ impl Registry {
 impl Lister {
     /// Converts a failed write into an error for the client.
     fn store_error(&self, error: StoreError, verb: &str, name: &str) -> Status {
-        match error {
+        let quotes = if matches!(error, StoreError::Corrupt(_)) { Quotes::Content } else { Quotes::Names };
+        let status = match error {
             StoreError::Conflict { .. } => Status::stale(&self.group_resource(), name),
             // Upstream passes etcd's refusals on as they are.
             StoreError::TooLarge { limit: 0, size } if size > GRPC_LIMIT => {
@@ -239,6 +244,7 @@ impl Lister {
             | StoreError::NewerFormat { .. }
             | StoreError::NewerSnapshot { .. }
             | StoreError::NoTimes => Status::internal_error(error),
-        }
+        };
+        status.quoting(quotes)
     }
 }

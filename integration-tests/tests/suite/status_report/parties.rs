@@ -290,7 +290,7 @@ fn crash_is_told_from_denials() {
         server.request("POST", &path, Some(&json!({"metadata": {"name": name}}))).status
     };
     (0..6).for_each(|_| assert_eq!(create("configmaps", "bad"), 500));
-    expect(&server, &[["AdmissionWebhook", "configmaps.example.com", "panic"]]);
+    expect(&server, &[["AdmissionWebhook", "configmaps.example.com", "with a 5xx code"]]);
 
     assert_eq!(create("configmaps", "good"), 201);
     let owner = json!({"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "a", "uid": "a", "controller": true});
@@ -300,14 +300,14 @@ fn crash_is_told_from_denials() {
     }
     expect(&server, &[]);
 
-    for (plural, other, message) in [("configmaps", "secrets", "panic"), ("secrets", "configmaps", "not shown")] {
+    for (plural, other) in [("configmaps", "secrets"), ("secrets", "configmaps")] {
         for _ in 0..2 {
             assert_eq!(create(plural, "good"), 201);
             (0..5).for_each(|number| assert_eq!(create(plural, &format!("bad{number}")), 500));
         }
         expect(&server, &[]);
         assert_eq!([create(plural, "bad"), create(other, "good")], [500, 201]);
-        expect(&server, &[["AdmissionWebhook", "configmaps.example.com", message]]);
+        expect(&server, &[["AdmissionWebhook", "configmaps.example.com", plural]]);
         assert_eq!(create(plural, "good"), 201);
         expect(&server, &[]);
     }

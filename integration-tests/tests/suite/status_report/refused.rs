@@ -82,7 +82,7 @@ fn invalid_values_are_not_quoted() {
         422,
     );
     let text = printed(&server, "text");
-    assert!(text.contains(r#"ConfigMap "b" is invalid: metadata.labels: Invalid value: "...""#), "{text}");
+    assert!(text.contains("422: Invalid at metadata.labels;"), "{text}");
     assert!(text.contains("patch configmaps") && !text.contains("hunter2"), "{text}");
 }
 
@@ -99,7 +99,7 @@ fn kubelet_is_judged_by_object() {
 }
 
 #[test]
-fn refusing_webhook_or_policy_is_named() {
+fn refuser_is_named() {
     let server = Server::start();
     let denying = Webhook::start(&["localhost"], |review| {
         let message = format!("<b>\x1b[2J Bearer hunter2 {}", review["request"]["object"]["data"]);
@@ -135,23 +135,29 @@ fn refusing_webhook_or_policy_is_named() {
             json!({"metadata": {"name": "a"}, "spec": binding}),
         );
     }
-    for (resource, code) in [("secrets", 400), ("configmaps", 400), ("serviceaccounts", 422), ("limitranges", 403)] {
+    let quota = json!({"metadata": {"name": "a"}, "spec": {"hard": {"count/endpoints": "0"}}});
+    server.made("/api/v1/namespaces/default/resourcequotas", quota.clone());
+    let used = json!({"status": {"hard": quota["spec"]["hard"], "used": quota["spec"]["hard"]}});
+    change(&server, "PATCH", "/api/v1/namespaces/default/resourcequotas/a/status", Some(used));
+    for (resource, code) in
+        [("endpoints", 403), ("secrets", 400), ("configmaps", 400), ("serviceaccounts", 422), ("limitranges", 403)]
+    {
         let data = json!({"a": if resource == "secrets" { "aHVudGVy" } else { "harmless" }});
         let object = json!({"metadata": {"name": "a"}, "data": data});
         repeat(&server, 10, ["admintoken", "POST", &format!("/api/v1/namespaces/default/{resource}")], &object, code);
     }
     let expected = json!([
         ["admin", "create", "configmaps", "webhook validating.example.com", 400],
+        ["admin", "create", "endpoints", "plugin ResourceQuota", 403],
         ["admin", "create", "limitranges", "policy mutating", 403],
         ["admin", "create", "secrets", "webhook mutating.example.com", 400],
         ["admin", "create", "serviceaccounts", "policy validating", 422],
     ]);
     assert_eq!(entries(&server), expected);
     for output in ["text", "json", "html"].map(|format| printed(&server, format)) {
-        assert!(output.contains("harmless") && !output.contains('\x1b'), "{output}");
+        assert!(!output.contains("harmless") && !output.contains('\x1b'), "{output}");
         assert!(!output.contains("aHVudGVy") && !output.contains("hunter2"), "{output}");
     }
-    assert!(!printed(&server, "html").contains("<b>\\"));
 }
 
 #[test]

@@ -152,7 +152,7 @@ fn webhook_is_judged_by_its_rate() {
     assert!(run(&server, &["--window=5m"]).status.success(), "{}", printed(&server, "text"));
     (0..40).for_each(|number| call(number % 2 == 0));
     let rate = ["AdmissionWebhook", "configmaps.example.com", "23 of 120 calls failed"];
-    expect(&server, &[rate, ["FailingAPI", "configmaps in v1 (23 of", "failed calling webhook"]]);
+    expect(&server, &[rate, ["FailingAPI", "configmaps in v1 (23 of", "from the webhook configmaps.example.com"]]);
     recovers(&server);
 }
 

@@ -5,7 +5,10 @@ mod simulated;
 use std::sync::Arc;
 
 use apimachinery::{
-    meta::{FieldError, GroupKind, GroupResource, TimeForm, Timestamp, status::Status},
+    meta::{
+        FieldError, GroupKind, GroupResource, TimeForm, Timestamp,
+        status::{Quotes, Status},
+    },
     request::Query,
 };
 use async_trait::async_trait;
@@ -70,9 +73,10 @@ impl Endpoint for Logs {
         request.audit.blame(Party::Kubelet);
         let headers = generic_server::proxy::with_user_agent(HeaderMap::new());
         let answer = generic_server::proxy::forward(client, &mut request, target, headers).await;
-        let answer = answer.map_err(|why| Status::unknown_error(format!("Get {url:?}: {why}")))?;
+        let answer =
+            answer.map_err(|why| Status::unknown_error(format!("Get {url:?}: {why}")).quoting(Quotes::Names))?;
         if !(200..=206).contains(&answer.status().as_u16()) {
-            return Err(refusal(answer, &name).await);
+            return Err(refusal(answer, &name).await.quoting(Quotes::Peer));
         }
         answered(&mut request, answer.into_body())
     }

@@ -2,7 +2,12 @@
 
 use std::{net::IpAddr, sync::Arc};
 
-use apimachinery::{Value, compatibility::Change, go_text::quote, meta::status::Status};
+use apimachinery::{
+    Value,
+    compatibility::Change,
+    go_text::quote,
+    meta::status::{Quotes, Status},
+};
 use async_trait::async_trait;
 use generic_server::{
     audit::Party,
@@ -90,7 +95,7 @@ impl Proxy {
             Ok(answer) if upgrades => Ok(answer),
             Ok(answer) => rewritten(answer, Place { base, authority: location.authority, host }),
             Err(ForwardError::Unreachable(why)) if upgrades => {
-                Err(Status::unknown_error(format!("error dialing backend: {why}")))
+                Err(Status::unknown_error(format!("error dialing backend: {why}")).quoting(Quotes::Names))
             }
             Err(ForwardError::Unreachable(why)) => {
                 Err(Status::service_unavailable(format!("error trying to reach service: {why}")))

@@ -3,7 +3,10 @@
 use std::sync::Arc;
 
 use apimachinery::{
-    meta::{GroupResource, status::Status},
+    meta::{
+        GroupResource,
+        status::{Quotes, Status},
+    },
     request::{Query, RequestInfo, Verb},
 };
 use async_trait::async_trait;
@@ -148,7 +151,9 @@ impl Stream {
 /// Converts a forwarding error to a status for the client.
 fn failed(why: ForwardError) -> Status {
     match why {
-        ForwardError::Unreachable(why) => Status::unknown_error(format!("error dialing backend: {why}")),
+        ForwardError::Unreachable(why) => {
+            Status::unknown_error(format!("error dialing backend: {why}")).quoting(Quotes::Names)
+        }
         ForwardError::Protocol(why) | ForwardError::Broken(why) => Status::unknown_error(why),
     }
 }

@@ -1,8 +1,11 @@
 //! A constructor for each API error, with its code, reason, message and details.
+//!
+//! Errors about names, limits and the server's state are `plain`: their text must quote no value of an object, since the
+//! audit log and `status` show it.
 
 use std::fmt;
 
-use super::{Cause, Details, Status, reason};
+use super::{Cause, Details, Quotes, Status, reason};
 use crate::meta::{
     field_error::{FieldError, aggregate, shown},
     go_text::quote,
@@ -11,15 +14,19 @@ use crate::meta::{
 };
 
 impl Status {
+    fn plain(code: u16, reason: &'static str, message: impl Into<String>) -> Self {
+        Self::new(code, reason, message).quoting(Quotes::Names)
+    }
+
     /// 404 `pods "a" not found`
     pub fn not_found(resource: &GroupResource, name: &str) -> Self {
-        Self::new(404, reason::NOT_FOUND, format!("{resource} {} not found", quote(name)))
+        Self::plain(404, reason::NOT_FOUND, format!("{resource} {} not found", quote(name)))
             .with_details(Details::of(resource, name))
     }
 
     /// 409 `pods "a" already exists`
     pub fn already_exists(resource: &GroupResource, name: &str) -> Self {
-        Self::new(409, reason::ALREADY_EXISTS, format!("{resource} {} already exists", quote(name)))
+        Self::plain(409, reason::ALREADY_EXISTS, format!("{resource} {} already exists", quote(name)))
             .with_details(Details::of(resource, name))
     }
 
@@ -29,7 +36,7 @@ impl Status {
             "{resource} {} already exists, the server was not able to generate a unique name for the object",
             quote(name)
         );
-        Self::new(409, reason::ALREADY_EXISTS, message)
+        Self::plain(409, reason::ALREADY_EXISTS, message)
             .with_details(Details { retry_after_seconds, ..Details::of(resource, name) })
     }
 
@@ -42,7 +49,7 @@ impl Status {
     /// 409, for an update based on a stale version of the object.
     pub fn stale(resource: &GroupResource, name: &str) -> Self {
         let why = "the object has been modified; please apply your changes to the latest version and try again";
-        Self::conflict(resource, name, why)
+        Self::conflict(resource, name, why).quoting(Quotes::Names)
     }
 
     /// 409, for conflicts between field managers.
@@ -81,7 +88,7 @@ impl Status {
 
     /// 401. Without a message: `not authorized`.
     pub fn unauthorized(message: &str) -> Self {
-        Self::new(401, reason::UNAUTHORIZED, if message.is_empty() { "not authorized" } else { message })
+        Self::plain(401, reason::UNAUTHORIZED, if message.is_empty() { "not authorized" } else { message })
     }
 
     /// 400
@@ -92,22 +99,22 @@ impl Status {
     /// 405 `delete is not supported on resources of kind "pods"`
     pub fn method_not_supported(resource: &GroupResource, action: &str) -> Self {
         let message = format!("{action} is not supported on resources of kind {}", quote(&resource.to_string()));
-        Self::new(405, reason::METHOD_NOT_ALLOWED, message).with_details(Details::of(resource, ""))
+        Self::plain(405, reason::METHOD_NOT_ALLOWED, message).with_details(Details::of(resource, ""))
     }
 
     /// 429
     pub fn too_many_requests(message: impl Into<String>, retry_after_seconds: i32) -> Self {
-        Self::new(429, reason::TOO_MANY_REQUESTS, message).with_details(Details::retry(retry_after_seconds))
+        Self::plain(429, reason::TOO_MANY_REQUESTS, message).with_details(Details::retry(retry_after_seconds))
     }
 
     /// 429 `Too many requests: text`, without a retry delay.
     pub fn too_many_requests_error(text: impl fmt::Display) -> Self {
-        Self::new(429, reason::TOO_MANY_REQUESTS, format!("Too many requests: {text}"))
+        Self::plain(429, reason::TOO_MANY_REQUESTS, format!("Too many requests: {text}"))
     }
 
     /// 504 `Timeout: text`
     pub fn timeout(text: impl fmt::Display, retry_after_seconds: i32) -> Self {
-        Self::new(504, reason::TIMEOUT, format!("Timeout: {text}")).with_details(Details::retry(retry_after_seconds))
+        Self::plain(504, reason::TIMEOUT, format!("Timeout: {text}")).with_details(Details::retry(retry_after_seconds))
     }
 
     /// 504, for a resourceVersion that this server has not seen yet.
@@ -121,18 +128,18 @@ impl Status {
         let message = format!(
             "The {operation} operation against {resource} could not be completed at this time, please try again."
         );
-        Self::new(500, reason::SERVER_TIMEOUT, message)
+        Self::plain(500, reason::SERVER_TIMEOUT, message)
             .with_details(Details { retry_after_seconds, ..Details::of(resource, operation) })
     }
 
     /// 410 `Gone`
     pub fn gone(message: impl Into<String>) -> Self {
-        Self::new(410, reason::GONE, message)
+        Self::plain(410, reason::GONE, message)
     }
 
     /// 410 `Expired`
     pub fn expired(message: impl Into<String>) -> Self {
-        Self::new(410, reason::EXPIRED, message)
+        Self::plain(410, reason::EXPIRED, message)
     }
 
     /// 410 `too old resource version: 1 (7)`, with the requested and the oldest available version.
@@ -179,7 +186,7 @@ impl Status {
     /// 406 `only the following media types are accepted: …`
     pub fn not_acceptable<S: AsRef<str>>(accepted: &[S]) -> Self {
         let message = format!("only the following media types are accepted: {}", join(accepted));
-        Self::new(406, reason::NOT_ACCEPTABLE, message)
+        Self::plain(406, reason::NOT_ACCEPTABLE, message)
     }
 
     /// 415 `the body of the request was in an unknown format - accepted media types include: …`
@@ -188,27 +195,27 @@ impl Status {
             "the body of the request was in an unknown format - accepted media types include: {}",
             join(accepted)
         );
-        Self::new(415, reason::UNSUPPORTED_MEDIA_TYPE, message)
+        Self::plain(415, reason::UNSUPPORTED_MEDIA_TYPE, message)
     }
 
     /// 413 `Request entity too large: text`
     pub fn request_entity_too_large(text: impl fmt::Display) -> Self {
-        Self::new(413, reason::REQUEST_ENTITY_TOO_LARGE, format!("Request entity too large: {text}"))
+        Self::plain(413, reason::REQUEST_ENTITY_TOO_LARGE, format!("Request entity too large: {text}"))
     }
 
-    /// 503
+    /// 503. The audit log and `status` show the message, so it must quote no value of an object.
     pub fn service_unavailable(message: impl Into<String>) -> Self {
-        Self::new(503, reason::SERVICE_UNAVAILABLE, message)
+        Self::plain(503, reason::SERVICE_UNAVAILABLE, message)
     }
 
     /// 404 for an unknown path.
     pub fn path_not_found() -> Self {
-        Self::generic(404, "", &GroupResource::default(), "", "", 0)
+        Self::generic(404, "", &GroupResource::default(), "", "", 0).quoting(Quotes::Names)
     }
 
     /// 405 for a verb that a path does not support.
     pub fn method_not_allowed() -> Self {
-        Self::generic(405, "", &GroupResource::default(), "", "", 0)
+        Self::generic(405, "", &GroupResource::default(), "", "", 0).quoting(Quotes::Names)
     }
 
     /// Builds a fallback status from a bare HTTP code (upstream's NewGenericServerResponse). As in upstream,

@@ -3,9 +3,11 @@
 //! The constructors (in `errors`) use upstream's messages and are named after those in its api/errors package.
 
 mod errors;
+mod quotes;
 
 use std::fmt;
 
+pub use self::quotes::Quotes;
 use super::{
     field_error::FieldError,
     gvk::GroupResource,
@@ -35,10 +37,32 @@ pub mod reason {
     pub const INTERNAL_ERROR: &str = "InternalError";
     pub const EXPIRED: &str = "Expired";
     pub const SERVICE_UNAVAILABLE: &str = "ServiceUnavailable";
+
+    pub(super) const ALL: [&str; 19] = [
+        UNAUTHORIZED,
+        FORBIDDEN,
+        NOT_FOUND,
+        ALREADY_EXISTS,
+        CONFLICT,
+        GONE,
+        INVALID,
+        SERVER_TIMEOUT,
+        STORE_READ_ERROR,
+        TIMEOUT,
+        TOO_MANY_REQUESTS,
+        BAD_REQUEST,
+        METHOD_NOT_ALLOWED,
+        NOT_ACCEPTABLE,
+        REQUEST_ENTITY_TOO_LARGE,
+        UNSUPPORTED_MEDIA_TYPE,
+        INTERNAL_ERROR,
+        EXPIRED,
+        SERVICE_UNAVAILABLE,
+    ];
 }
 
 /// A failure reported to the client, or a success for operations such as delete.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Eq)]
 pub struct Status {
     /// The HTTP status code. 0 means success and is not serialized; see [`Status::http_code`].
     pub code: u16,
@@ -51,6 +75,18 @@ pub struct Status {
     pub details: Option<Box<Details>>,
     /// `metadata.continue`: the token that resumes an expired list without consistency; empty otherwise.
     pub continue_token: Str,
+    /// What the text may quote, which decides whether the audit log and `status` show it.
+    #[doc(hidden)]
+    pub quotes: Quotes,
+}
+
+/// Compares what is sent.
+impl PartialEq for Status {
+    fn eq(&self, other: &Self) -> bool {
+        let Status { code, reason, message, details, continue_token, quotes: _ } = self;
+        (code, reason, message, details, continue_token)
+            == (&other.code, &other.reason, &other.message, &other.details, &other.continue_token)
+    }
 }
 
 /// The details of a [`Status`]. Empty fields are omitted.
@@ -112,6 +148,7 @@ impl Status {
             reason: Str::new_static(reason),
             message: message.into(),
             details: None,
+            quotes: Quotes::Content,
             continue_token: Str::default(),
         }
     }
@@ -123,6 +160,7 @@ impl Status {
             reason: Str::default(),
             message: String::new(),
             details: details.map(Box::new),
+            quotes: Quotes::Content,
             continue_token: Str::default(),
         }
     }
@@ -222,6 +260,7 @@ impl Status {
             reason: shared_text(value, &["reason"]),
             message: shared_text(value, &["message"]).into(),
             details: value.get("details").filter(|d| !d.is_null()).map(|d| Box::new(Details::from_value(d))),
+            quotes: Quotes::Content,
         })
     }
 }

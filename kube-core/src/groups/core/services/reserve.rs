@@ -9,7 +9,7 @@ use std::{
 use apimachinery::{
     Value,
     meta::{
-        FieldError, GroupKind, Status,
+        FieldError, GroupKind, Quotes, Status,
         ip::{Family, parse_sloppy},
         names,
         refusal::{self, RefusalCause},
@@ -224,9 +224,9 @@ impl Taken {
             if matches!(error, AddressError::Full) {
                 recurring_error("the Service IP range is full; delete Services, or add a ServiceCIDR");
             }
-            error
-                .retry_status()
-                .unwrap_or_else(|| Status::internal_error(format!("failed to allocate a serviceIP: {error}")))
+            error.retry_status().unwrap_or_else(|| {
+                Status::internal_error(format!("failed to allocate a serviceIP: {error}")).quoting(Quotes::Names)
+            })
         })?;
         self.addresses.push(ip);
         Ok(ip)
@@ -287,7 +287,7 @@ fn any_port(ports: &mut PortChange) -> Result<i64, Status> {
 
 fn no_free_port(what: &str, error: &PortError) -> Status {
     recurring_error("the node port range is full; delete Services, or widen --service-node-port-range");
-    Status::internal_error(format!("failed to allocate a {what}: {error}"))
+    Status::internal_error(format!("failed to allocate a {what}: {error}")).quoting(Quotes::Names)
 }
 
 fn set_node_port(service: &mut Value, index: usize, port: i64) {
