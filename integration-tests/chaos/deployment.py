@@ -209,6 +209,9 @@ class Deployment:
         for member in self.members:
             member.start()
         if not self.members:
+            # The server would otherwise refuse until the stopped controller manager's lease has expired.
+            lease = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/kube-controller-manager"
+            Client(timeout=60).request(self.servers[0].endpoint, "DELETE", lease)
             response = Client(timeout=60).request(self.servers[0].endpoint, "PUT", SNAPSHOT_PATH, file.read_bytes())
             if not response.ok:
                 raise RuntimeError(f"restore: {response}")

@@ -2,6 +2,7 @@
 //! controllers, and coordinated leader election. It follows the Lease watch cache and does not poll.
 
 mod lease;
+mod observer;
 
 use std::{sync::Arc, time::Duration};
 
@@ -11,12 +12,15 @@ use apimachinery::{
 };
 use generic_server::tasks::TaskResult;
 use lease::{Lease, Seen};
+pub use observer::LeaseObserver;
 use registry::{Lister, read_error};
 use storage::cache::{CacheEntry, Everything, Scope};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 /// The namespace of the leases.
 pub const NAMESPACE: &str = "kube-system";
+/// The lease of kube-controller-manager.
+pub const CONTROLLER_MANAGER: &str = "kube-controller-manager";
 /// The minimum retry interval, regardless of configuration.
 const MIN_RETRY: Duration = Duration::from_millis(100);
 

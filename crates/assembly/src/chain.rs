@@ -18,6 +18,7 @@ mod pages;
 mod read_only;
 mod refusals;
 pub mod remotes;
+mod restore_guard;
 mod revocations;
 mod servers;
 pub mod stores;

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 
 use apimachinery::{Str, Value, meta::GvrRef};
 use generic_server::tasks::{Task, TaskContext, TaskResult};
-use kube_core::leader_election::{Candidate, NAMESPACE, Outcome, Timers};
+use kube_core::leader_election::{CONTROLLER_MANAGER, Candidate, NAMESPACE, Outcome, Timers};
 use registry::Lister;
 use tokio::sync::watch;
 
@@ -19,7 +19,7 @@ use crate::{
 pub(crate) const CONTROLLERS: Office = Office {
     task: "controllers-leader-election",
     lease: "kube-apiserver-controllers",
-    yields_to: Some("kube-controller-manager"),
+    yields_to: Some(CONTROLLER_MANAGER),
     runs: "the built-in controllers",
 };
 /// Interval between renewals. The other timings are kube-controller-manager's.

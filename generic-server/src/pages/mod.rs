@@ -28,7 +28,7 @@ use http::{HeaderValue, StatusCode, header::CONTENT_TYPE};
 pub use index::{Build, Index, NothingHere, Version};
 pub use logs::Logs;
 pub use openapi::OpenApi;
-pub use snapshots::Snapshots;
+pub use snapshots::{RestoreGuard, Snapshots};
 pub use socket::DebugSocket;
 pub use statusz::Statusz;
 

@@ -55,11 +55,24 @@ const READERS: usize = 4;
 /// upload excludes other restores.
 const STALLED: Duration = Duration::from_secs(60);
 
+/// Decides whether the store may be restored now.
+pub trait RestoreGuard: Send + Sync {
+    /// Is asked once a snapshot has arrived.
+    ///
+    /// # Errors
+    /// The reason why it must not be restored, and what to do.
+    fn check(&self) -> Result<(), Status>;
+
+    /// Is told once the caches have the restored state.
+    fn restored(&self);
+}
+
 /// The `/debug/storage/snapshot` endpoint. Only one restore runs at a time.
 pub struct Snapshots {
     store: Arc<Embedded>,
     /// The directory for temporary files, on the same disk as the store.
     dir: PathBuf,
+    guard: Arc<dyn RestoreGuard>,
     turn: Semaphore,
     readers: Arc<Semaphore>,
     tables: Vec<Arc<ArcSwap<ResourceTable>>>,
@@ -67,7 +80,7 @@ pub struct Snapshots {
 
 impl Snapshots {
     /// Creates the endpoint for a store in this data directory, and removes crash leftovers.
-    pub fn new(store: Arc<Embedded>, dir: &Path) -> Self {
+    pub fn new(store: Arc<Embedded>, dir: &Path, guard: Arc<dyn RestoreGuard>) -> Self {
         for entry in std::fs::read_dir(dir).into_iter().flatten().flatten() {
             if entry.file_name().to_string_lossy().starts_with(PREFIX) {
                 // A failed removal is harmless.
@@ -75,7 +88,7 @@ impl Snapshots {
             }
         }
         let (turn, readers) = (Semaphore::new(1), Arc::new(Semaphore::new(READERS)));
-        Snapshots { store, dir: dir.to_owned(), turn, readers, tables: Vec::new() }
+        Snapshots { store, dir: dir.to_owned(), guard, turn, readers, tables: Vec::new() }
     }
 
     /// Makes a restore wait until these tables serve the restored CRDs.
@@ -112,7 +125,9 @@ impl Snapshots {
         let folder = self.folder()?;
         let path = folder.path().join("store");
         receive(&mut request, &path).await?;
+        self.guard.check()?;
         let restored = restore_into(&self.store, path).await.map_err(not_restored)?;
+        self.guard.restored();
         for table in self.tables.chunks(1) {
             // The restore is done, also if it has brought back a definition that cannot be served.
             let _ = confirm(table, Lookup::All).await;

@@ -279,6 +279,7 @@ fn tasks_on_the_embedded_store_survive_panics() {
         "backup-socket",
         "backup-survey",
         "backup-upload",
+        "controller-manager-lease",
         "idle-exit",
     ]);
     server.fails_closed_without("watch-cache /registry/rolebindings/");

@@ -235,3 +235,37 @@ fn earlier_backup_restores_in_every_way() {
         assert!(large["data"]["a"] == "x".repeat(300_000));
     }
 }
+
+#[test]
+fn restore_waits_for_controller_manager() {
+    const LEASE: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/kube-controller-manager";
+    let server = Server::start();
+    // Its clock is wrong, so only the renewals tell that it runs.
+    let renew = |year: u32, second: u32, duration: u32| {
+        let lease = json!({"metadata": {"name": "kube-controller-manager"}, "spec": {"holderIdentity": "manager",
+            "leaseDurationSeconds": duration, "renewTime": format!("{year}-01-01T00:00:{second:02}.000000Z")}});
+        let lease = match server.request("PATCH", LEASE, Some(&lease)) {
+            reply if reply.status == 404 => {
+                server.request("POST", LEASE.rsplit_once('/').expect("a name").0, Some(&lease))
+            }
+            reply => reply,
+        };
+        assert!(lease.status < 300, "{}", lease.text());
+    };
+    renew(2001, 0, 3600);
+    write(&server, "POST", "a", "before");
+    let snapshot = server.request("GET", PATH, None).body;
+    let restore = || send(server.port(), "PUT", PATH, "application/octet-stream", &snapshot).expect("an answer");
+    assert_eq!(restore().status, 200, "a lease that is left over does not count");
+
+    write(&server, "PUT", "a", "after");
+    renew(2001, 1, 3600);
+    let refused = restore();
+    assert!(refused.status == 409 && refused.text().contains("stop all its replicas"), "{}", refused.text());
+    assert_eq!(value(&server, "a"), "after");
+
+    renew(2100, 0, 1);
+    server.in_the_end("the lease has expired", || restore().status == 200);
+    assert_eq!(value(&server, "a"), "before");
+    assert_eq!(restore().status, 200, "a restored lease is no renewal");
+}

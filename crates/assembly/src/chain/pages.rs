@@ -16,14 +16,17 @@ use generic_server::{
     table::ResourceTable,
 };
 use kube_core::{service_accounts::KeySource, simulated::LocalLogs};
-use registry::features::FeatureGate;
+use registry::{Listers, features::FeatureGate};
 use storage::embedded::Embedded;
+
+use super::restore_guard::ControllerManager;
 
 /// Adds the pages. `tables` has the rows of all servers.
 pub(super) fn add(
     mut front: Builder,
     config: &ServerConfig,
     embedded: Option<&Arc<Embedded>>,
+    listers: &Listers,
     tables: Vec<Arc<ArcSwap<ResourceTable>>>,
     token_keys: KeySource,
 ) -> Builder {
@@ -35,9 +38,11 @@ pub(super) fn add(
         front = front.unlisted("/logs", logs()).prefix("/logs/", logs());
     }
     if let Some(store) = embedded {
-        let snapshots = Snapshots::new(store.clone(), &config.data_dir).with_tables(tables.clone());
+        let manager = ControllerManager::new(listers.of("coordination.k8s.io", "leases").clone());
+        let snapshots = Snapshots::new(store.clone(), &config.data_dir, manager.clone()).with_tables(tables.clone());
         let forks = Arc::new(ForksWithKeys { forks: Forks::new(store.clone(), &config.data_dir), token_keys });
         front = front
+            .tasks([manager.task()])
             .unlisted("/debug/storage/snapshot", Arc::new(snapshots))
             .unlisted("/debug/storage/fork", forks.clone())
             .prefix("/debug/storage/fork/", forks)
