@@ -57,6 +57,10 @@ pub(crate) struct Pass {
 impl Applier {
     /// Makes the manifests pending that differ from what was applied, and takes them out of `contents`.
     pub(crate) fn update(&mut self, contents: &mut Contents) {
+        if !contents.kustomizations.is_empty() {
+            (self.pending, self.reader) = Default::default();
+            return;
+        }
         let broken: HashSet<&Path> = contents.errors.iter().map(|error| Path::new(&error.file)).collect();
         let hashes: HashMap<_, _> = contents.manifests.iter().map(|manifest| (&manifest.key, &manifest.hash)).collect();
         // A file that cannot be read still speaks for its objects.
@@ -119,23 +123,11 @@ async fn attempt<'a>(
     let object = &manifest.document.value;
     loop {
         let start = Instant::now();
-        let result = apply(client, manifest).await;
+        let result = client.apply_as_owner(object).await;
         let is_transient = result.as_ref().is_err_and(|status| client.is_transient(object, status));
         if !is_transient || *deadline.get_or_init(|| Instant::now() + TRANSIENT_TIMEOUT) <= Instant::now() {
             return (manifest, result, start.elapsed());
         }
         sleep(TRANSIENT_PAUSE).await;
     }
-}
-
-async fn apply(client: &Client, manifest: &Manifest) -> Result<Vec<String>, Status> {
-    let object = &manifest.document.value;
-    // Only the server knows the scope of a custom or an aggregated kind.
-    if manifest.lacks_namespace() && client.is_namespaced(object).await? {
-        return Err(Status::bad_request(
-            "it is withheld, because it has no namespace, and the kustomization that may set one does not list it; set \
-             metadata.namespace, or remove the manifest",
-        ));
-    }
-    client.apply_as_owner(object).await
 }

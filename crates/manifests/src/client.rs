@@ -160,11 +160,6 @@ impl Client {
         matches!(status.code, 409 | 429 | 503 | 504) && !may_convert
     }
 
-    /// Returns whether an object's kind has namespaces.
-    pub(crate) async fn is_namespaced(&self, object: &Value) -> Result<bool, Status> {
-        Ok(in_time(self.locate(object)).await?.1.is_some())
-    }
-
     /// Returns an object's path, and its namespace if its kind has them.
     async fn locate<'a>(&self, object: &'a Value) -> Result<(String, Option<&'a str>), Status> {
         let (gvk, version) = (kind_of(object), object.str_at(&["apiVersion"]).unwrap_or_default());

@@ -19,10 +19,7 @@ use validate::{
     },
 };
 
-use crate::{
-    client::namespace_of,
-    kustomizations::{self, Withheld},
-};
+use crate::{client::namespace_of, kustomizations};
 
 /// An object's kind, namespace and name.
 pub(crate) type Key = (GroupKind, String, String);
@@ -34,13 +31,6 @@ pub(crate) struct Manifest {
     pub(crate) rank: Rank,
 }
 
-impl Manifest {
-    /// Returns whether it names no namespace, and must not get the default one.
-    pub(crate) fn lacks_namespace(&self) -> bool {
-        self.key.1.is_empty()
-    }
-}
-
 pub(crate) struct Contents {
     /// The files' state before they were read.
     pub(crate) stamp: Stamp,
@@ -49,8 +39,8 @@ pub(crate) struct Contents {
     pub(crate) manifests: Vec<Manifest>,
     pub(crate) errors: Vec<Remark>,
     pub(crate) warnings: Vec<Remark>,
-    /// Unlike an error, this does not keep the server from starting.
-    pub(crate) withheld: Withheld,
+    /// If there is one, no file has been read.
+    pub(crate) kustomizations: Vec<Remark>,
 }
 
 /// Returns what changes along with a directory's manifests. Blocks.
@@ -63,11 +53,13 @@ impl Contents {
     /// Reads a directory. Blocks.
     pub(crate) fn read(directory: &Path) -> Contents {
         let (stamp, mut reader, mut remarks) = (stamp(directory), Reader::default(), Vec::new());
+        let kustomizations = kustomizations::errors(directory);
+        if !kustomizations.is_empty() {
+            let (manifests, errors, warnings) = Default::default();
+            return Contents { stamp, reader, manifests, errors, warnings, kustomizations };
+        }
         let of_file = |file, severity, message| Remark { file, line: None, severity, message };
-        let (listing, withheld) = (Listing::of(directory), Withheld::find(directory));
-        let unrendered = listing.iter().flat_map(Listing::paths).filter(|path| withheld.covers(path));
-        let unrendered: HashSet<String> = unrendered.map(|path| path.display().to_string()).collect();
-        let input = listing.and_then(|listing| listing.read(&mut reader));
+        let input = Listing::of(directory).and_then(|listing| listing.read(&mut reader));
         let Input { mut documents, refused: mut outcomes } = input.unwrap_or_else(|error| {
             remarks.push(of_file(directory.display().to_string(), Severity::Error, error.to_string()));
             Input::default()
@@ -78,29 +70,26 @@ impl Contents {
         }
         outcomes.extend(documents.iter().map(|document| outcome(document, document.findings.clone())));
         remarks.extend(reader.remarks(outcomes));
-        remarks.retain(|remark| !unrendered.contains(&remark.file));
-        documents.retain(|document| !unrendered.contains(reader.file_of(document.origin)));
         let (mut warnings, errors): (Vec<_>, Vec<_>) =
             remarks.into_iter().partition(|remark| remark.severity == Severity::Warning);
 
         // The rest of such a file may be as unfinished as the part that shows it.
         let broken: HashSet<&str> = errors.iter().map(|error| error.file.as_str()).collect();
         documents.retain(|document| !broken.contains(reader.file_of(document.origin)));
-        let (manifests, repeated) = in_order(documents, &reader, &withheld);
+        let (manifests, repeated) = in_order(documents, &reader);
         warnings.extend(reader.remarks(repeated));
-        Contents { stamp, reader, manifests, errors, warnings, withheld }
+        Contents { stamp, reader, manifests, errors, warnings, kustomizations }
     }
 }
 
 /// Sorts the documents, and keeps the last one for each object, since two would undo each other at every start. Also
 /// returns the warnings about that.
-fn in_order(documents: Vec<Document>, reader: &Reader, withheld: &Withheld) -> (Vec<Manifest>, Vec<Outcome>) {
+fn in_order(documents: Vec<Document>, reader: &Reader) -> (Vec<Manifest>, Vec<Outcome>) {
     let ranks = ranks(&documents.iter().map(|document| &document.value).collect::<Vec<_>>());
     let (mut by_key, mut repeated) = (HashMap::new(), Vec::new());
     for (document, rank) in documents.into_iter().zip(ranks) {
         let (object, file) = (&document.value, reader.file_of(document.origin));
-        let namespace = if withheld.sets_namespace { Meta::of(object).namespace() } else { namespace_of(object) };
-        let key = (kind_of(object).group_kind(), namespace.to_owned(), Meta::of(object).name().to_owned());
+        let key = (kind_of(object).group_kind(), namespace_of(object).to_owned(), Meta::of(object).name().to_owned());
         let hash = reload::hash(&json::encode(object));
         if let Some(earlier) = by_key.insert(key.clone(), Manifest { document, key, hash: hash.clone(), rank })
             && earlier.hash != hash

@@ -46,8 +46,10 @@ pub struct ManifestsDir {
 /// What keeps manifests from being in effect.
 #[derive(Clone, Default)]
 pub struct Problems {
-    /// The files that cannot be read or parsed, and the kustomizations that would change their resources.
+    /// The files that cannot be read or parsed.
     pub files: BTreeSet<Remark>,
+    /// The kustomizations. While there is one, nothing is applied.
+    pub kustomizations: BTreeSet<Remark>,
     /// The objects that the server has not accepted, and that are tried again.
     pub objects: BTreeSet<Remark>,
 }
@@ -67,15 +69,15 @@ impl ManifestsDir {
     /// Reads a directory, and writes nothing.
     ///
     /// # Errors
-    /// It is missing, or a file cannot be read or parsed.
+    /// It is missing, has a kustomization, or a file cannot be read or parsed.
     #[boxed::future]
     pub async fn open(given: &Path) -> Result<Arc<Self>, OpenError> {
         let failed = |error| OpenError::Directory(given.to_owned(), error);
         let path = given.read_dir().and_then(|_| std::path::absolute(given)).map_err(failed)?;
         let directory = Self { path, initial: Mutex::default(), server: OnceLock::new(), problems: Mutex::default() };
         let contents = directory.blocking(Contents::read).await.map_err(|error| failed(error.into()))?;
-        if let Some(first) = contents.errors.first() {
-            return Err(OpenError::Files(first.clone(), contents.errors.len()));
+        if let Some(first) = contents.kustomizations.first().or(contents.errors.first()) {
+            return Err(OpenError::Files(first.clone(), contents.kustomizations.len() + contents.errors.len()));
         }
         directory.report(&contents);
         *lock(&directory.initial) = Some(Contents { warnings: Vec::new(), ..contents });
@@ -132,8 +134,9 @@ impl ManifestsDir {
 
     fn report(&self, contents: &Contents) {
         warn(&contents.warnings);
-        let files = contents.errors.iter().chain(&contents.withheld.remarks).cloned().collect();
-        replace(&mut lock(&self.problems).files, files, "cannot use a manifest; fix the file");
+        let mut problems = lock(&self.problems);
+        replace(&mut problems.files, contents.errors.clone(), "cannot use a manifest; fix the file");
+        replace(&mut problems.kustomizations, contents.kustomizations.clone(), "cannot use the directory of manifests");
     }
 
     /// Waits for the server's own objects, which a manifest may need, and which a policy or a webhook could refuse.
@@ -190,7 +193,7 @@ impl ManifestsDir {
     /// Waits until the files may differ from these contents.
     async fn change(&self, contents: &Contents, changed: &Notify) {
         // A file that could not be opened may become readable without a change.
-        let is_whole = contents.errors.iter().all(|error| error.line.is_some()) && !contents.withheld.is_incomplete;
+        let is_whole = contents.errors.iter().chain(&contents.kustomizations).all(|error| error.line.is_some());
         loop {
             changed.notified().await;
             if !is_whole || !self.blocking(contents::stamp).await.is_ok_and(|now| now == contents.stamp) {

@@ -27,8 +27,10 @@ impl Assembly<'_> {
     }
 }
 
-fn problems(Problems { files, objects }: Problems) -> Vec<Problem> {
+fn problems(Problems { files, kustomizations, objects }: Problems) -> Vec<Problem> {
     let files = files.into_iter().map(|remark| (remark, "Correct the file. Until then, nothing in it is applied."));
+    let render = "Replace the directory with the rendered one. Until then, no file is applied.";
+    let files = files.chain(kustomizations.into_iter().map(|remark| (remark, render)));
     let objects =
         objects.into_iter().map(|remark| (remark, "Correct the object, or what it waits for. It is retried."));
     files.chain(objects).map(|(remark, next)| Problem::new("Manifest", remark.place(), remark.message, next)).collect()

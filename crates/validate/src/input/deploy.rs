@@ -68,12 +68,11 @@ impl Listing {
         self.0.iter().map(|candidate| &candidate.path)
     }
 
-    /// Reads the files, except for the patches of kustomizations.
+    /// Reads the files.
     ///
     /// # Errors
     /// They are over a limit.
-    pub fn read(mut self, reader: &mut Reader) -> Result<Input, InputError> {
-        walk::skip_patches(&anywhere(), &mut self.0);
+    pub fn read(self, reader: &mut Reader) -> Result<Input, InputError> {
         reader.read_candidates(self.0)
     }
 }
