@@ -42,7 +42,7 @@ pub(super) fn merge(given: &Parsed) -> Result<Merged> {
         parsed.arguments().filter(|(flag, _)| !given.is_given(flag) || *flag == "substitute").collect();
     let (is_found, mut notes) = (source.named.is_none(), Vec::new());
     if is_found {
-        file.check_reach(&own, &source.allowed)?;
+        file.check_reach(&own, &source)?;
         notes = describe(&own);
         own.retain(|&(flag, value)| {
             let (stays, effect) = match flag {

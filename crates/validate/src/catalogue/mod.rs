@@ -154,6 +154,10 @@ impl Catalogue {
             };
             place += rest;
         }
+        // It was permitted as a path, and the references of a URL are downloaded.
+        if is_url(&place) && !is_url(template) {
+            return Err(CheckError(format!("{template:?} is a path, but its variables make it a URL")));
+        }
         Ok(place)
     }
 }
@@ -172,7 +176,7 @@ fn file_path(place: &str) -> &Path {
     Path::new(place.trim_start_matches("file://"))
 }
 
-fn is_url(place: &str) -> bool {
+pub(crate) fn is_url(place: &str) -> bool {
     place.starts_with("http://") || place.starts_with("https://")
 }
 

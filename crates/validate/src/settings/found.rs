@@ -7,21 +7,22 @@ use std::{
 
 use apimachinery::{Value, codec::yaml};
 
-use super::Settings;
+use super::{Settings, SettingsSource};
 use crate::{
     boundary::Boundary,
-    catalogue::Catalogue,
+    catalogue::{Catalogue, is_url},
     error::CheckError,
     kustomization::{folded, read_text},
 };
 
 impl Settings {
-    /// Checks that the file's `flags`, as they were parsed, read nothing but its repository and the `allowed` paths.
+    /// Checks that the file's `flags`, as they were parsed, read nothing but its repository and the allowed paths.
+    /// They may name URLs only if the file is from a revision that the user has chosen.
     ///
     /// # Errors
     /// A flag would widen what is read.
-    pub fn check_reach(&self, flags: &[(&str, &str)], allowed: &[PathBuf]) -> Result<(), CheckError> {
-        let boundary = super::boundary_of(&self.file, allowed);
+    pub fn check_reach(&self, flags: &[(&str, &str)], source: &SettingsSource) -> Result<(), CheckError> {
+        let boundary = super::boundary_of(&self.file, &source.allowed);
         for &(flag, value) in flags {
             let path = Path::new(value);
             let checked = match flag {
@@ -30,6 +31,9 @@ impl Settings {
                 }
                 "with" => boundary.check(path),
                 "against" if path.exists() => boundary.check(path),
+                "schema-location" if is_url(value) && source.revision.is_none() => Err(io::Error::other(
+                    "only a file that --config names, or that --config-revision reads, may set it to a URL",
+                )),
                 "schema-location" => Catalogue::local_part(value).map_or(Ok(()), |path| boundary.check(path)),
                 "admission-control-config-file" => check_admission(&boundary, path),
                 _ => Ok(()),

@@ -97,16 +97,37 @@ fn found_settings_cannot_widen() {
 }
 
 #[test]
-fn found_settings_download_without_writing() {
+fn found_settings_fetch_no_url() {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+    listener.set_nonblocking(true).expect("it does not block");
+    let (tree, address) = (repository(), listener.local_addr().expect("an address"));
+    tree.write("repo/app/a.yaml", "{apiVersion: example.com/v1, kind: Widget, metadata: {name: a}}");
+    tree.write(&format!("http:/{address}/a.json"), r#"{"$ref": "b.json"}"#);
+    for (scheme, error) in
+        [("http", "--config-revision"), ("https", "--config-revision"), ("http{{.StrictSuffix}}", "")]
+    {
+        let location = format!("{scheme}://{address}/a.json");
+        tree.write(SETTINGS, &format!("flags: {{schema-location: '{location}', strict: false}}"));
+        expect(tree.run("validate repo/app --allow-read . --schema-timeout-seconds 1"), 2, error);
+        assert!(listener.accept().is_err(), "{location}");
+    }
+    expect(tree.run("validate repo/app/web.yaml --schema-location repo/inner"), 0, "1 valid");
+}
+
+#[test]
+#[ignore = "needs git"]
+fn committed_settings_download_without_writing() {
     let server = Webhook::serve(&["127.0.0.1"], |_, _| Answer::Raw(200, "{}".to_owned()));
     let (tree, url) = (repository(), format!("https://127.0.0.1:{}", server.port()));
     tree.write("repo/app/a.yaml", "{apiVersion: example.com/v1, kind: Widget, metadata: {name: a}}");
+    shell(&tree, "rm -r repo/.git; git init repo");
     for cache in ["cache", "../cache"] {
         tree.write(
             SETTINGS,
             &format!("flags: {{schema-location: '{url}', insecure-skip-tls-verify: true, cache: {cache}}}"),
         );
-        expect(tree.run("validate repo/app"), 0, &url);
+        shell(&tree, "cd repo; git add .; git -c user.name=a -c user.email=a@example.com commit -m a");
+        expect(tree.run("validate repo/app --config-revision HEAD"), 0, &url);
         assert!(!tree.0.path().join("repo").join(cache).exists());
         expect(tree.run(&format!("validate repo/app --config {SETTINGS}")), 0, "2 valid");
         assert!(tree.0.path().join("repo").join(cache).exists());
