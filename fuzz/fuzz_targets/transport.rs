@@ -25,7 +25,7 @@ mod refuse;
 mod streams;
 #[path = "../../generic-server/src/transport/target.rs"]
 mod target;
-#[path = "../../generic-server/src/unauthenticated.rs"]
+#[path = "../../generic-server/src/unauthenticated/mod.rs"]
 mod unauthenticated;
 #[path = "../../generic-server/src/transport/usage.rs"]
 mod usage;
@@ -72,7 +72,7 @@ fuzz_target!(|bytes: &[u8]| {
 
 fn http1(input: &[u8], size: usize) {
     let [output, split] = [usize::MAX, size].map(|size| {
-        let activity = activity::Activity::new(false, Duration::ZERO, None);
+        let activity = activity::Activity::new(false, Duration::ZERO);
         let mut heads = head::Heads::new(Reads::connection(input, size), activity);
         let output = read_all(&mut heads, 8192).ok();
         // This makes it diagnose the head.

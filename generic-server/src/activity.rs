@@ -11,7 +11,7 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
-use crate::unauthenticated::Guest;
+use crate::unauthenticated::{OpenRequest, Unsent};
 
 /// The timeout for a request head, from its first byte or, for the first request, from the handshake.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(32);
@@ -28,7 +28,6 @@ pub(crate) struct Activity {
     /// Notified when the last long-running response ends and a deadline applies again.
     changed: Notify,
     request_timeout: Duration,
-    guest: Option<Guest>,
 }
 
 struct State {
@@ -68,12 +67,13 @@ pub(crate) struct InUse {
     usage: Arc<Activity>,
     is_pending: bool,
     lasts: bool,
+    /// Its cost, if its connection was not authenticated when it began.
+    cost: Option<OpenRequest>,
 }
 
 impl Activity {
-    /// Starts tracking a connection after its handshake. `guest` is notified when it is idle and when it is being
-    /// served.
-    pub(crate) fn new(http2: bool, request_timeout: Duration, guest: Option<Guest>) -> Arc<Self> {
+    /// Starts tracking a connection after its handshake.
+    pub(crate) fn new(http2: bool, request_timeout: Duration) -> Arc<Self> {
         // An HTTP/2 client may connect before it has a request to send.
         let waits = if http2 { Waits::Request } else { Waits::Head };
         let now = Instant::now();
@@ -88,7 +88,7 @@ impl Activity {
             unseen: true,
             body: None,
         };
-        Arc::new(Activity { state: Mutex::new(state), changed: Notify::new(), request_timeout, guest })
+        Arc::new(Activity { state: Mutex::new(state), changed: Notify::new(), request_timeout })
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -103,8 +103,7 @@ impl Activity {
         state.since = Instant::now();
         state.unseen = false;
         drop(state);
-        self.guest.iter().for_each(Guest::is_served);
-        InUse { usage: self.clone(), is_pending: true, lasts: false }
+        InUse { usage: self.clone(), is_pending: true, lasts: false, cost: None }
     }
 
     /// Records incoming bytes. Returns whether they start a head.
@@ -206,8 +205,22 @@ impl Activity {
 }
 
 impl InUse {
+    /// Keeps the request's cost for as long as it is open.
+    pub(crate) fn costing(mut self, cost: Option<OpenRequest>) -> Self {
+        self.cost = cost;
+        self
+    }
+
+    /// Counts a part of the response, unless the connection is authenticated.
+    pub(crate) fn unsent(&self, bytes: usize) -> Option<Unsent> {
+        self.cost.as_ref()?.unsent(bytes)
+    }
+
     /// Records that the handler has returned a response, which the client now has to read.
     pub(crate) fn responds(&mut self) {
+        if let Some(cost) = &self.cost {
+            cost.responds();
+        }
         let mut state = self.usage.state();
         state.pending -= usize::from(std::mem::take(&mut self.is_pending));
         state.since = Instant::now();
@@ -239,9 +252,6 @@ impl Drop for InUse {
         if self.lasts && state.lasting == 0 {
             self.usage.changed.notify_one();
         }
-        let is_idle = state.open == 0;
-        drop(state);
-        self.usage.guest.iter().filter(|_| is_idle).for_each(Guest::is_answered);
     }
 }
 
@@ -260,7 +270,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn only_a_streams_end_waits_for_ever() {
-        let usage = Activity::new(true, TIMEOUT, None);
+        let usage = Activity::new(true, TIMEOUT);
         drop(usage.begin());
         assert!(usage.is_within_deadline());
         tokio::time::sleep(TIMEOUT + GRACE).await;
@@ -272,9 +282,9 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn heads_idle_connections_and_answers_have_upstreams_times() {
-        assert_eq!(lasts(&Activity::new(false, TIMEOUT, None), None).await, (32, true), "the first head");
-        assert_eq!(lasts(&Activity::new(true, TIMEOUT, None), None).await, (90, true), "HTTP/2 without a request");
-        let usage = Activity::new(false, TIMEOUT, None);
+        assert_eq!(lasts(&Activity::new(false, TIMEOUT), None).await, (32, true), "the first head");
+        assert_eq!(lasts(&Activity::new(true, TIMEOUT), None).await, (90, true), "HTTP/2 without a request");
+        let usage = Activity::new(false, TIMEOUT);
         drop(usage.begin());
         assert_eq!(lasts(&usage, None).await, (90, true), "idle");
         assert!(usage.read());
@@ -291,7 +301,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn pending_request_keeps_its_connection() {
         for (http2, told) in [(false, None), (true, None), (true, Some(Instant::now()))] {
-            let usage = Activity::new(http2, TIMEOUT, None);
+            let usage = Activity::new(http2, TIMEOUT);
             let mut upload = usage.begin();
             drop(usage.begin());
             let respond = async {
@@ -304,7 +314,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn response_beside_stream_is_awaited() {
-        let usage = Activity::new(true, TIMEOUT, None);
+        let usage = Activity::new(true, TIMEOUT);
         let (mut watch, list) = (usage.begin(), usage.begin());
         watch.lasts();
         assert!(tokio::time::timeout(TIMEOUT, usage.only_streams()).await.is_err());
@@ -318,7 +328,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn what_lasts_keeps_its_connection() {
-        let usage = Activity::new(true, TIMEOUT, None);
+        let usage = Activity::new(true, TIMEOUT);
         let mut watch = usage.begin();
         watch.lasts();
         let (waiting, other) = (usage.clone(), usage.clone());

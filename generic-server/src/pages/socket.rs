@@ -102,7 +102,7 @@ async fn connection(stream: UnixStream, verbosity: Arc<Verbosity>) {
 
 async fn answer(request: http::Request<Incoming>, verbosity: &Verbosity) -> http::Response<Body> {
     let (parts, body) = request.into_parts();
-    let (body, _) = RequestBody::new(body);
+    let (body, _) = RequestBody::new(body, None);
     let request = Request::from(RequestParts {
         user: Arc::new(User::default()),
         deadline: Some(Instant::now() + REQUEST_TIMEOUT),

@@ -132,7 +132,9 @@ pub(super) async fn step(
     // (CVE-2023-44487).
     let is_stranger = outcome.is_err() || request.user.is_anonymous();
     if let Some(peer) = request.extensions.get::<Peer>() {
-        peer.note_known(!is_stranger);
+        if !is_stranger {
+            peer.set_known();
+        }
         reply.closes_connection = is_stranger && peer.http2 && pipeline.parts_with_strangers;
     }
     Ok(outcome?)

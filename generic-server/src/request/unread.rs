@@ -20,6 +20,10 @@ use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use tokio::runtime::Handle;
 
+use crate::{transport::Peer, unauthenticated::OpenRequest};
+
+/// The cost of a stream that is only being drained, in bytes.
+const DRAIN_COST: usize = 2 << 10;
 /// The limits on draining before the response (same as Go's server).
 const BEFORE: Bounds = Bounds { bytes: 256 << 10, time: Duration::from_secs(1) };
 /// The limits on draining after the response, for clients that do not read while sending. Any excess is rejected by
@@ -48,12 +52,13 @@ pub struct RequestBody {
 }
 
 /// The unread remainder of a body.
-#[derive(Default)]
-pub(crate) struct Rest(Mutex<Remainder>);
+pub(crate) struct Rest {
+    remainder: Mutex<Remainder>,
+    /// Counts the stream of an unauthenticated connection, which can outlive its response.
+    _cost: Option<OpenRequest>,
+}
 
-#[derive(Default)]
 enum Remainder {
-    #[default]
     InUse,
     Returned(Incoming),
     /// The response is on its way. A proxied request's body may come back only now.
@@ -62,8 +67,11 @@ enum Remainder {
 
 impl RequestBody {
     /// Wraps a body. Also returns the slot for its unread remainder, if there can be one.
-    pub(crate) fn new(incoming: Incoming) -> (Self, Option<Arc<Rest>>) {
-        let rest = (!incoming.is_end_stream()).then(Arc::<Rest>::default);
+    pub(crate) fn new(incoming: Incoming, peer: Option<&Peer>) -> (Self, Option<Arc<Rest>>) {
+        let rest = (!incoming.is_end_stream()).then(|| {
+            let cost = peer.and_then(|peer| peer.count(|| DRAIN_COST));
+            Arc::new(Rest { remainder: Mutex::new(Remainder::InUse), _cost: cost })
+        });
         let mut body = Self::whole(Bytes::new());
         body.incoming = Some(incoming);
         body.rest.clone_from(&rest);
@@ -109,11 +117,11 @@ impl RequestBody {
 
 impl Drop for RequestBody {
     fn drop(&mut self) {
-        if let (Some(rest), Some(mut incoming)) = (&self.rest, self.incoming.take())
+        if let (Some(rest), Some(incoming)) = (&self.rest, self.incoming.take())
             && !incoming.is_end_stream()
         {
-            match &mut *rest.0.lock().unwrap_or_else(PoisonError::into_inner) {
-                Remainder::Answered(runtime) => drop(runtime.spawn(async move { read(&mut incoming, &AFTER).await })),
+            match &mut *rest.remainder.lock().unwrap_or_else(PoisonError::into_inner) {
+                Remainder::Answered(runtime) => drop(runtime.spawn(rest.clone().discard(incoming))),
                 remainder => *remainder = Remainder::Returned(incoming),
             }
         }
@@ -157,14 +165,19 @@ impl Body for RequestBody {
 impl Rest {
     /// Drains a small remainder inline, and a larger one concurrently with the response. One that the client
     /// withholds is not waited for, but keeps its stream open, since curl loses a response that a reset follows.
-    pub(crate) async fn drain(&self, is_withheld: bool) {
+    pub(crate) async fn drain(self: Arc<Self>, is_withheld: bool) {
         let answered = Remainder::Answered(Handle::current());
-        let remainder = std::mem::replace(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner), answered);
+        let remainder =
+            std::mem::replace(&mut *self.remainder.lock().unwrap_or_else(PoisonError::into_inner), answered);
         let Remainder::Returned(mut body) = remainder else { return };
         if !is_withheld && body.size_hint().lower() <= BEFORE.bytes && read(&mut body, &BEFORE).await {
             return;
         }
-        tokio::spawn(async move { read(&mut body, &AFTER).await });
+        tokio::spawn(self.discard(body));
+    }
+
+    async fn discard(self: Arc<Self>, mut body: Incoming) {
+        read(&mut body, &AFTER).await;
     }
 }
 

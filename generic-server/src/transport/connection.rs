@@ -32,6 +32,7 @@ use tokio_rustls::{LazyConfigAcceptor, server::TlsStream};
 
 use super::{
     Lifecycle, Listener, Tls,
+    counted::{Counted, request_cost},
     frames::{Frames, MAX_FRAME},
     gather::Gather,
     head::Heads,
@@ -50,7 +51,7 @@ use crate::{
     activity::{Activity, InUse},
     body::BodyError,
     grants::Grant,
-    unauthenticated::{Counted, Guest, UnauthenticatedConnections},
+    unauthenticated::{Guest, OpenRequest, UnauthenticatedConnections},
 };
 
 /// The timeout for a client to finish its handshake or request headers (upstream: 32 s).
@@ -149,11 +150,16 @@ impl Peer {
         Self(Arc::new(info))
     }
 
-    /// Records whether a request was authenticated. Unauthenticated connections have stricter limits.
-    pub(crate) fn note_known(&self, is_known: bool) {
+    /// Records that a request was authenticated. Until then, a connection has stricter limits.
+    pub(crate) fn set_known(&self) {
         if let Some(guest) = &self.0.guest {
-            if is_known { guest.is_known() } else { guest.waits() }
+            guest.set_known();
         }
+    }
+
+    /// Counts a request of this many bytes against those limits, if they apply.
+    pub(crate) fn count(&self, bytes: impl FnOnce() -> usize) -> Option<OpenRequest> {
+        self.0.guest.as_ref()?.open_request(bytes)
     }
 
     /// Returns the data shared by all requests on a connection, with which authentication results may be cached.
@@ -256,7 +262,7 @@ struct Server<S> {
 type ConnectionError = Box<dyn std::error::Error + Send + Sync>;
 
 /// A connection after its handshake. Boxed, since each future that it passes through keeps room for a copy.
-type Secured = Box<TlsStream<Counted<TcpStream>>>;
+type Secured = Box<TlsStream<Counted>>;
 
 async fn handle<S, F>(
     server: Arc<Server<S>>,
@@ -355,16 +361,16 @@ where
         .max_frame_size(MAX_FRAME as u32)
         .max_send_buf_size(SEND_BUFFER)
         .max_header_list_size(MAX_HEADER_LIST);
-    let usage = Activity::new(true, server.options.request_timeout, peer.guest.clone());
+    let usage = Activity::new(true, server.options.request_timeout);
     let used = Arc::clone(&usage);
     let signal = Arc::clone(&go_away);
     let (stream, interim) = (Gather::new(stream), Interim::default());
-    let frames = Frames::new(stream.clone(), interim.clone());
+    let frames = Frames::new(stream.clone(), interim.clone()).counted_for(peer.guest.clone());
     let has_goaway = Arc::clone(&frames.has_goaway);
     let service = service_fn(move |mut request: Request<Incoming>| {
         let expectation = interim.expected_by(request.headers_mut());
         let (server, peer, signal) = (Arc::clone(&server), peer.clone(), Arc::clone(&signal));
-        let in_use = used.begin();
+        let in_use = used.begin().costing(peer.count(|| request_cost(&request)));
         // Boxed: a request's future is large, and hyper moves it several times before it runs.
         Box::pin(async move {
             let response = pin!(respond(&server, request, peer, in_use));
@@ -440,17 +446,20 @@ where
         .max_headers(max_header_lines())
         .max_header_size(MAX_HEADER_BYTES)
         .max_buf_size(MAX_HEADER_BYTES);
-    let usage = Activity::new(false, server.options.request_timeout, peer.guest.clone());
+    let usage = Activity::new(false, server.options.request_timeout);
     let used = Arc::clone(&usage);
     let service = service_fn(move |request: Request<Incoming>| {
         let (server, peer, used) = (Arc::clone(&server), peer.clone(), Arc::clone(&used));
         if !request.body().is_end_stream() {
             used.brings_body(request.body().size_hint().exact());
         }
-        let in_use = used.begin();
+        let mut in_use = used.begin().costing(peer.count(|| request_cost(&request)));
         Box::pin(async move {
             let mut response = match refuse(&request) {
-                Some(refusal) => refusal.map(|body| Sending { body, in_use: Arc::new(in_use) }),
+                Some(refusal) => {
+                    in_use.responds();
+                    refusal.map(|body| Sending { body, in_use: Arc::new(in_use) })
+                }
                 None => respond(&server, request, peer, in_use).await,
             };
             if response.status() == StatusCode::SWITCHING_PROTOCOLS {

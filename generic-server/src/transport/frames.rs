@@ -30,6 +30,7 @@ use super::{
     interim::{self, Interim},
     long_target,
 };
+use crate::unauthenticated::Guest;
 
 /// The largest frame that a client may send (same as upstream).
 pub(super) const MAX_FRAME: usize = 256 * 1024;
@@ -37,6 +38,8 @@ pub(super) const MAX_FRAME: usize = 256 * 1024;
 const MAX_BLOCK: usize = (1 << 20) + MAX_FRAME;
 /// The most frames of one header block that are held. Clients fill frames of 16 KiB or more.
 const MAX_FRAGMENTS: usize = 128;
+/// The memory that h2 takes for an unread DATA frame, however short, in bytes.
+const DATA_COST: usize = 256;
 
 /// An HTTP/2 connection as hyper sees it.
 pub(super) struct Frames<S> {
@@ -50,6 +53,7 @@ pub(super) struct Frames<S> {
     interim: interim::Writer,
     /// Whether the client has sent a GOAWAY, which h2 does not tell.
     pub(super) has_goaway: Arc<AtomicBool>,
+    guest: Option<Guest>,
 }
 
 /// What to do with the bytes that begin at a frame.
@@ -70,6 +74,18 @@ impl<S> Frames<S> {
             expects: false,
             interim,
             has_goaway: Arc::default(),
+            guest: None,
+        }
+    }
+
+    /// Reports what frames expand to. h2 decodes all that have arrived before it hands over a request.
+    pub(super) fn counted_for(self, guest: Option<Guest>) -> Self {
+        Frames { guest, ..self }
+    }
+
+    fn count(&self, cost: impl FnOnce() -> usize) {
+        if let Some(guest) = self.guest.as_ref().filter(|guest| !guest.is_known()) {
+            guest.received(cost());
         }
     }
 
@@ -78,6 +94,10 @@ impl<S> Frames<S> {
         let end = HEADER_LEN + frame.length;
         match frame.kind {
             DATA if frame.length == 0 && frame.flags == 0 && frame.stream != 0 => Step::Replace(end, Vec::new()),
+            DATA if frame.length < DATA_COST => {
+                self.count(|| DATA_COST);
+                Step::Pass(end)
+            }
             HEADERS => self.header_block(frame, bytes),
             // No client may send one, but h2 would first decode and hold its headers. It rejects this empty one at once.
             PUSH_PROMISE => Step::Replace(HEADER_LEN, vec![0, 0, 0, PUSH_PROMISE, END_HEADERS, 0, 0, 0, 0]),
@@ -118,6 +138,7 @@ impl<S> Frames<S> {
     /// Returns the frames that replace those of a whole header block, if any.
     fn rewritten(&mut self, first: Header, frames: &[u8]) -> Option<Vec<u8>> {
         let mut block = joined(first, frames)?;
+        self.count(|| hpack::expansion(&block));
         if let Some(moved) = long_target::moved_in_block(&block) {
             block = Cow::Owned(moved);
         }

@@ -252,7 +252,7 @@ mod tests {
     #[tokio::test]
     async fn a_target_is_escaped_where_it_cannot_be_the_rest_of_a_body() {
         let (mut client, server) = tokio::io::duplex(64);
-        let usage = Activity::new(false, Duration::from_secs(1), None);
+        let usage = Activity::new(false, Duration::from_secs(1));
         let mut heads = Heads::new(server, usage.clone());
         let mut read = [0; 32];
         client.write_all(b"GET /<<\n").await.expect("room");
@@ -275,7 +275,7 @@ mod tests {
     async fn a_head_follows_only_a_body_that_has_arrived() {
         for (body, expect) in [("ab", "GET /%3C\n"), ("a", "GET /<\n"), ("abc", "GET /<\n")] {
             let (mut client, server) = tokio::io::duplex(64);
-            let usage = Activity::new(false, Duration::from_secs(1), None);
+            let usage = Activity::new(false, Duration::from_secs(1));
             let (mut heads, mut read) = (Heads::new(server, usage.clone()), [0; 64]);
             let request = format!("PUT / HTTP/1.1\r\nA: b\r\n\r\n{body}");
             client.write_all(request.as_bytes()).await.expect("room");

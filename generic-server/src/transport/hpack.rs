@@ -7,6 +7,18 @@ use http::{HeaderMap, HeaderName, HeaderValue, header::DATE};
 
 const AUDIT_ID: HeaderName = HeaderName::from_static("audit-id");
 
+/// The memory that a decoded field takes besides its text, in bytes.
+pub(super) const FIELD_COST: usize = 96;
+/// The most fields that an ordinary request has.
+const ORDINARY_FIELDS: usize = 64;
+
+/// Returns the most memory that a header block takes once decoded, beyond its length and that of an ordinary one. A single
+/// byte can be a field.
+pub(super) fn expansion(block: &[u8]) -> usize {
+    let values: usize = literals(block).map(|field| field.value.len()).sum();
+    (block.len() - values).saturating_sub(ORDINARY_FIELDS) * FIELD_COST
+}
+
 /// Adds the date if it is missing, and marks it and the audit ID as never indexed. They would otherwise fill each
 /// connection's table, about 10 KiB, and every response would be compared with all of them.
 pub(super) fn mark_unique(headers: &mut HeaderMap) {

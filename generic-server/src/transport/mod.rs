@@ -6,8 +6,10 @@
 //! unusual ones through. `turn` runs HTTP/2 requests, `interim` tells them to continue, and `gather` batches their
 //! writes. `activity` decides when to close a connection, `usage` whether there are any, and `lifecycle` coordinates
 //! shutdown. `sending` keeps a response open until it is written, and `lingering_close` lets a client read its end.
+//! `counted` measures what an unauthenticated connection holds.
 
 mod connection;
+mod counted;
 mod frames;
 mod gather;
 mod head;

@@ -13,6 +13,7 @@ use http_body::{Frame, SizeHint};
 use crate::{
     activity::InUse,
     body::{Body, BodyError},
+    unauthenticated::Unsent,
 };
 
 /// A body that shares its request's guard with its chunks.
@@ -24,6 +25,7 @@ pub(super) struct Sending {
 /// A part of a response. hyper drops it once it is written.
 pub(super) struct Chunk {
     data: Bytes,
+    _unsent: Option<Unsent>,
     _in_use: Arc<InUse>,
 }
 
@@ -33,7 +35,9 @@ impl http_body::Body for Sending {
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Chunk>, BodyError>>> {
         let next = Pin::new(&mut self.body).poll_frame(cx);
-        next.map_ok(|frame| frame.map_data(|data| Chunk { data, _in_use: Arc::clone(&self.in_use) }))
+        let chunk =
+            |data: Bytes| Chunk { _unsent: self.in_use.unsent(data.len()), _in_use: Arc::clone(&self.in_use), data };
+        next.map_ok(|frame| frame.map_data(chunk))
     }
 
     fn is_end_stream(&self) -> bool {

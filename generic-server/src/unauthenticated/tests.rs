@@ -21,6 +21,10 @@ fn visit(strangers: &Arc<UnauthenticatedConnections>, address: IpAddr) -> Visit 
     strangers.admit(address).now_or_never().expect("its turn").expect("is let in")
 }
 
+fn request(visit: &Visit) -> OpenRequest {
+    visit.guest().open_request(|| UNIT / 2).expect("it is not authenticated")
+}
+
 fn fill(strangers: &Arc<UnauthenticatedConnections>) -> Vec<Visit> {
     (0..ROOM).map(|_| visit(strangers, FLOOD)).collect()
 }
@@ -54,7 +58,7 @@ async fn whoever_is_silent_longest_makes_room_for_its_like_after_a_while() {
     let strangers = Arc::new(UnauthenticatedConnections::default());
     let flood = fill(&strangers);
     tokio::time::sleep(GRACE / 2).await;
-    flood[0].guest().sent(10);
+    flood[0].guest().received(10);
     let since = Instant::now();
     let late = come(&strangers, FLOOD).await.expect("no panic").expect("is let in");
     assert_eq!(since.elapsed(), GRACE / 2, "a round trip is waited for");
@@ -68,7 +72,7 @@ async fn whoever_is_known_served_or_gone_makes_room_at_once() {
     let mut flood = fill(&strangers);
     let since = Instant::now();
     let makes_room: [fn(&mut Vec<Visit>); 3] =
-        [|flood| flood[0].guest().is_known(), |flood| flood[1].guest().is_served(), |flood| drop(flood.pop())];
+        [|flood| flood[0].guest().set_known(), |flood| std::mem::forget(request(&flood[1])), |flood| drop(flood.pop())];
     for step in makes_room {
         let late = come(&strangers, FLOOD);
         tokio::task::yield_now().await;
@@ -77,7 +81,7 @@ async fn whoever_is_known_served_or_gone_makes_room_at_once() {
         flood.push(late.await.expect("no panic").expect("is let in"));
     }
     assert_eq!((since.elapsed(), leaving(&flood)), (Duration::ZERO, 0));
-    flood[0].guest().waits();
+    flood[0].guest().received(1);
     assert_eq!(strangers.lock().guests.len(), ROOM, "it is no stranger");
     drop(flood);
     let waiting = strangers.lock();
@@ -102,10 +106,10 @@ async fn whoever_sends_much_before_it_is_known_goes_first() {
     let strangers = Arc::new(UnauthenticatedConnections::default());
     let quiet = visit(&strangers, OTHER);
     let [large, larger] = [visit(&strangers, FLOOD), visit(&strangers, OTHER)];
-    large.guest().sent(UNIT * ROOM / 4);
-    larger.guest().sent(UNIT * (ROOM / 2 + RESERVE));
+    large.guest().received(UNIT * ROOM / 4);
+    larger.guest().received(UNIT * (ROOM / 2 + RESERVE));
     assert!(![&quiet, &large, &larger].into_iter().any(has_to_leave));
-    large.guest().sent(UNIT * ROOM / 4);
+    large.guest().received(UNIT * ROOM / 4);
     assert!(has_to_leave(&large) != has_to_leave(&larger) && !has_to_leave(&quiet));
     assert!(strangers.lock().units <= ROOM);
 }
@@ -125,7 +129,7 @@ async fn reconnect_storm_evicts_nobody() {
             visit.guest().set_in_handshake(false);
             tokio::time::sleep(Duration::from_millis(index % 500 * 4)).await;
             let evicted = has_to_leave(&visit);
-            visit.guest().is_known();
+            visit.guest().set_known();
             assert!(connections.lock().units <= ROOM + RESERVE);
             evicted
         });
@@ -153,11 +157,11 @@ async fn stalled_handshakes_delay_only_their_network() {
 #[tokio::test(start_paused = true)]
 async fn storm_protects_idle_connections_for_a_bounded_time() {
     let connections = Arc::new(UnauthenticatedConnections::default());
-    visit(&connections, OTHER).guest().is_known();
+    visit(&connections, OTHER).guest().set_known();
     let (flood, since) = (fill(&connections), Instant::now());
     let late = come(&connections, FLOOD);
     while leaving(&flood) == 0 {
-        visit(&connections, OTHER).guest().is_known();
+        visit(&connections, OTHER).guest().set_known();
         tokio::time::sleep(STORM / 2).await;
     }
     assert!((STORM_GRACE..=STORM_GRACE + STORM).contains(&since.elapsed()), "{:?}", since.elapsed());
@@ -169,7 +173,7 @@ async fn authentication_overtakes_eviction() {
     let connections = Arc::new(UnauthenticatedConnections::default());
     let flood = fill(&connections);
     let _other = visit(&connections, OTHER);
-    flood.iter().for_each(|visit| visit.guest().is_known());
+    flood.iter().for_each(|visit| visit.guest().set_known());
     assert_eq!(leaving(&flood), 0);
 }
 
@@ -191,20 +195,108 @@ fn idle_connections_take_no_room_and_are_bounded() {
     let connect = || {
         let visit = visit(&connections, FLOOD);
         visit.guest().await_first_request();
-        visit.guest().sent(100);
+        visit.guest().received(100);
         visit
     };
     let idle: Vec<_> = (0..max_idle()).map(|_| connect()).collect();
     assert_eq!(connections.lock().units, 0);
     let _surplus = connect();
     assert_eq!(connections.lock().units, 1);
-    idle[0].guest().sent(UNIT);
-    idle[1].guest().is_served();
-    idle[1].guest().is_answered();
+    idle[0].guest().received(UNIT);
+    let pending = request(&idle[1]);
+    assert_eq!(connections.lock().busy.bytes, 0, "its first request is free while it is being authenticated");
+    pending.responds();
+    drop(pending);
     assert_eq!(connections.lock().units, 4, "a large head and an anonymous request count again");
     assert_eq!(leaving(&idle), 0);
     drop(idle);
     assert!(connections.lock().idle.is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn answered_connection_stays_in_room() {
+    let connections = Arc::new(UnauthenticatedConnections::default());
+    let flood = fill(&connections);
+    let unread: Vec<_> = flood.iter().map(request).collect();
+    assert_eq!(connections.lock().units, 0, "nobody waits for a slow authenticator");
+    unread.iter().for_each(OpenRequest::responds);
+    let _further: Vec<_> = flood.iter().map(request).collect();
+    assert_eq!(connections.lock().units, ROOM);
+    let _late = come(&connections, FLOOD).await.expect("no panic").expect("is admitted");
+    assert_eq!(leaving(&flood), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn newcomer_outlasts_small_and_large_holders() {
+    for size in [0, 4 << 20] {
+        let connections = Arc::new(UnauthenticatedConnections::default());
+        let hold = |size: usize| {
+            let visit = visit(&connections, FLOOD);
+            let request = request(&visit);
+            (request.unsent(size), request, visit)
+        };
+        let mut flood: Vec<_> = (0..busy::budget() / (size + 2 * UNIT)).map(|_| hold(size)).collect();
+        tokio::time::sleep(2 * GRACE).await;
+        let (_unsent, _request, newcomer) = hold(2 * UNIT);
+        flood.extend((0..100).map(|_| hold(size)));
+        assert!(!has_to_leave(&newcomer) && flood.iter().any(|(_, _, visit)| has_to_leave(visit)), "{size}");
+    }
+}
+
+#[test]
+fn buffers_count_after_their_request() {
+    let connections = Arc::new(UnauthenticatedConnections::default());
+    let visit = visit(&connections, FLOOD);
+    for _ in 0..100 {
+        visit.guest().received(4 * UNIT);
+        request(&visit).responds();
+    }
+    assert_eq!(connections.lock().units, 5, "the largest head counts, and not their sum");
+    visit.guest().set_blocked();
+    let blocked = connections.lock().busy.bytes;
+    request(&visit).responds();
+    assert_eq!(connections.lock().busy.bytes, blocked + UNIT / 2);
+    visit.guest().set_flushed();
+    assert_eq!(connections.lock().busy.bytes, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn whatever_survives_fits_the_budget() {
+    use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
+
+    let mut random = StdRng::seed_from_u64(1);
+    let connections = Arc::new(UnauthenticatedConnections::default());
+    let mut clients = Vec::new();
+    let mut evicted = 0;
+    for _ in 0..20_000 {
+        if clients.len() < 50 {
+            clients.push((Vec::new(), visit(&connections, FLOOD)));
+        }
+        let index = random.random_range(0..clients.len());
+        let (held, visit) = &mut clients[index];
+        let bytes = random.random_range(1..1 << 20);
+        match random.random_range(0..20) {
+            0 => visit.guest().set_known(),
+            1 => visit.guest().set_blocked(),
+            2 => visit.guest().set_flushed(),
+            3 => visit.guest().await_first_request(),
+            4..8 => drop(held.pop()),
+            8..12 => held.push((bytes, None, visit.guest().open_request(|| bytes))),
+            _ => {
+                let request = request(visit);
+                request.responds();
+                held.push((bytes, request.unsent(bytes), Some(request)));
+            }
+        }
+        evicted += clients.iter().filter(|(_, visit)| visit.guest().is_evicted()).count();
+        clients.retain(|(_, visit)| !visit.guest().is_evicted() && !visit.guest().is_known());
+        let held: usize = clients.iter().flat_map(|(held, _)| held).map(|(bytes, ..)| bytes).sum();
+        assert!(held <= busy::budget() + 50 * 4 * UNIT, "{held}");
+    }
+    assert!(evicted > 0);
+    drop(clients);
+    let waiting = connections.lock();
+    assert_eq!((waiting.units, waiting.busy.bytes, waiting.idle.len()), (0, 0, 0));
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! Connection handling: unauthenticated HTTP/2 clients, unread bodies, WebSocket tokens and non-ASCII headers.
 
+mod unauthenticated;
+
 use std::{
     convert::Infallible,
     sync::{
@@ -122,11 +124,15 @@ async fn connections_of_strangers_stay_where_their_gate_is_off() {
     }
 }
 
-/// Opens an HTTP/1.1 connection and sends an unterminated request head.
-async fn endless_head(server: &Server) -> TlsStream<TcpStream> {
+async fn agreed_on_http1(server: &Server) -> TlsStream<TcpStream> {
     let tcp = TcpStream::connect(("127.0.0.1", server.port())).await.expect("connects");
     let name = ServerName::try_from("localhost").expect("a name");
-    let mut stream = TlsConnector::from(Arc::new(tls_config())).connect(name, tcp).await.expect("a handshake");
+    TlsConnector::from(Arc::new(tls_config())).connect(name, tcp).await.expect("a handshake")
+}
+
+/// Opens an HTTP/1.1 connection and sends an unterminated request head.
+async fn endless_head(server: &Server) -> TlsStream<TcpStream> {
+    let mut stream = agreed_on_http1(server).await;
     let head = [b"GET / HTTP/1.1\r\nHost: a\r\nX: ".as_slice(), &[b'x'; 600 << 10]].concat();
     let _ = stream.write_all(&head).await; // may be closed before everything is read
     stream

@@ -1,6 +1,8 @@
-//! Bounds the total resources held by unauthenticated connections: those in the handshake, before their first request,
-//! or between unauthenticated requests. Over the limit, the longest-stalled connections are evicted, starting with the
-//! networks that hold the most. A client never waits behind networks that hold more than its own.
+//! Bounds the total resources held by connections until they are authenticated. There are two budgets.
+//!
+//! The room counts the connections that the server waits for, and their input. When it is full, the longest-stalled
+//! connections are evicted, starting with the networks that hold the most. A client never waits behind networks that hold
+//! more than its own. Open requests and unsent responses count against the second budget (`busy`), for which nobody waits.
 //!
 //! A cluster that reconnects all at once looks like a flood, and its clients answer slowly if they share a machine or a
 //! load balancer. It differs in that connections keep being authenticated. While they are, newcomers wait for their turn
@@ -8,28 +10,31 @@
 //!
 //! Differs: upstream limits the duration of each connection, but not their number.
 
+mod busy;
+mod guest;
+
 use std::{
     cmp::Reverse,
     collections::{BTreeSet, HashMap, HashSet, VecDeque},
     net::{IpAddr, Ipv6Addr},
-    pin::Pin,
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
+        atomic::{AtomicBool, Ordering::Relaxed},
     },
-    task::{Context, Poll, ready},
     time::Duration,
 };
 
 use platform::capacity;
 use tokio::{
-    io::{AsyncRead, AsyncWrite, ReadBuf},
     sync::{
         Notify,
         oneshot::{self, error::TryRecvError},
     },
     time::{Instant, sleep_until},
 };
+
+use self::busy::BusyConnections;
+pub(crate) use self::guest::{Guest, OpenRequest, Unsent, Visit};
 
 /// The cost of a connection that has sent little or nothing, in bytes.
 const UNIT: usize = 16 << 10;
@@ -68,8 +73,9 @@ struct Waiting {
     units: usize,
     last: u64,
     guests: HashMap<u64, Held>,
-    /// The connections that pause in their handshake or before their first request. They hold no units, and are not evicted.
+    /// The connections that pause in their handshake or before their first response. They hold no units, and are not evicted.
     idle: HashSet<u64>,
+    busy: BusyConnections,
     /// The networks that hold units or have queued connections.
     networks: HashMap<IpAddr, Network>,
     /// The networks with queued connections in the order of admission: by units held, then by their first connection.
@@ -93,7 +99,7 @@ struct Held {
     since: Instant,
     /// Whether the server has answered the client's hello, and the handshake is not complete.
     in_handshake: bool,
-    leave: Arc<Notify>,
+    eviction: Arc<Eviction>,
 }
 
 impl Held {
@@ -106,27 +112,23 @@ impl Held {
 #[derive(Debug)]
 struct Queued {
     id: u64,
-    leave: Arc<Notify>,
+    eviction: Arc<Eviction>,
     turn: oneshot::Sender<()>,
 }
 
-/// A cloneable handle to a connection.
-#[derive(Clone, Debug)]
-pub(crate) struct Guest(Arc<Inner>);
-
-#[derive(Debug)]
-struct Inner {
-    strangers: Arc<UnauthenticatedConnections>,
-    id: u64,
-    network: IpAddr,
-    leave: Arc<Notify>,
-    /// The number of bytes read since the last request.
-    read: AtomicUsize,
-    is_known: AtomicBool,
+/// The signal that closes a connection.
+#[derive(Debug, Default)]
+struct Eviction {
+    is_due: AtomicBool,
+    notify: Notify,
 }
 
-/// A guard that keeps a connection registered until dropped.
-pub(crate) struct Visit(Guest);
+impl Eviction {
+    fn begin(&self) {
+        self.is_due.store(true, Relaxed);
+        self.notify.notify_one();
+    }
+}
 
 /// Returns an address's network. The owner of one IPv6 address also has the 2^64 around it.
 fn network(address: IpAddr) -> IpAddr {
@@ -160,12 +162,12 @@ impl UnauthenticatedConnections {
     pub(crate) async fn admit(self: &Arc<Self>, address: IpAddr) -> Option<Visit> {
         let network = network(address);
         let (turn, mut its_turn) = oneshot::channel();
-        let leave = Arc::<Notify>::default();
+        let eviction = Arc::<Eviction>::default();
         let id = {
             let mut waiting = self.lock();
             waiting.last += 1;
             let id = waiting.last;
-            waiting.enter(network, Queued { id, leave: leave.clone(), turn });
+            waiting.enter(network, Queued { id, eviction: eviction.clone(), turn });
             id
         };
         match its_turn.try_recv() {
@@ -176,15 +178,7 @@ impl UnauthenticatedConnections {
                 its_turn.await.ok()?;
             }
         }
-        let inner = Inner {
-            strangers: self.clone(),
-            id,
-            network,
-            leave,
-            read: AtomicUsize::new(0),
-            is_known: AtomicBool::new(false),
-        };
-        Some(Visit(Guest(Arc::new(inner))))
+        Some(Visit::new(self.clone(), id, network, eviction))
     }
 
     /// Admits queued connections as others stay idle for too long. Never returns.
@@ -265,10 +259,10 @@ impl Waiting {
                     return Some(late);
                 }
             }
-            if let Some(Queued { id, leave, turn }) = self.unqueue(network, VecDeque::pop_front)
+            if let Some(Queued { id, eviction, turn }) = self.unqueue(network, VecDeque::pop_front)
                 && turn.send(()).is_ok()
             {
-                self.insert(id, Held { network, units: 1, since: Instant::now(), in_handshake: false, leave });
+                self.insert(id, Held { network, units: 1, since: Instant::now(), in_handshake: false, eviction });
             }
         }
     }
@@ -293,9 +287,20 @@ impl Waiting {
         }
     }
 
+    /// Evicts busy connections until they fit their budget.
+    fn shed(&mut self) {
+        while let Some((id, eviction)) = self.busy.excess() {
+            eviction.begin();
+            if self.remove(id).is_some() {
+                self.usher();
+            }
+        }
+    }
+
     /// Frees the unit of a connection that has sent little, unless too many are idle. Returns whether it did.
     fn set_idle(&mut self, id: u64) -> bool {
-        let fits = self.idle.len() < max_idle() && self.guests.get(&id).is_some_and(|held| held.units == 1);
+        let is_small = self.guests.get(&id).is_some_and(|held| held.units == 1) && !self.busy.contains(id);
+        let fits = is_small && self.idle.len() < max_idle();
         if fits {
             self.remove(id);
             self.idle.insert(id);
@@ -305,7 +310,7 @@ impl Waiting {
 
     fn send_away(&mut self, id: u64) {
         if let Some(held) = self.remove(id) {
-            held.leave.notify_one();
+            held.eviction.begin();
         }
     }
 
@@ -315,176 +320,18 @@ impl Waiting {
         self.guests.insert(id, held);
     }
 
-    /// Charges additional units to an admitted connection.
-    fn grow(&mut self, id: u64, units: usize) {
-        if let Some(held) = self.guests.get_mut(&id) {
-            held.units += units;
-            self.units += units;
-            let network = held.network;
-            self.edit(network, |network| network.units += units);
-        }
-    }
-
-    fn remove(&mut self, id: u64) -> Option<Held> {
-        self.idle.remove(&id);
+    /// Takes back a connection's units.
+    fn unseat(&mut self, id: u64) -> Option<Held> {
         let held = self.guests.remove(&id)?;
         self.units -= held.units;
         self.edit(held.network, |network| network.units -= held.units);
         Some(held)
     }
-}
 
-impl Guest {
-    /// Marks the connection as authenticated, so it lives as long as any other.
-    pub(crate) fn is_known(&self) {
-        if !self.0.is_known.load(Relaxed) && !self.0.is_known.swap(true, Relaxed) {
-            self.0.strangers.lock().storm_ends = Some(Instant::now() + STORM);
-            self.away();
-        }
-    }
-
-    /// Records that the client's part of the TLS handshake has become due, or is complete.
-    pub(crate) fn set_in_handshake(&self, in_handshake: bool) {
-        if let Some(held) = self.0.strangers.lock().guests.get_mut(&self.0.id) {
-            (held.in_handshake, held.since) = (in_handshake, Instant::now());
-        }
-    }
-
-    /// Gives up the connection's unit until its first request, unless too many have. A busy client or balancer may finish
-    /// thousands of handshakes before it sends a request.
-    pub(crate) fn await_first_request(&self) {
-        let mut waiting = self.0.strangers.lock();
-        if waiting.set_idle(self.0.id) {
-            waiting.usher();
-        }
-    }
-
-    /// Marks the connection as being served, so the server is not waiting on it.
-    pub(crate) fn is_served(&self) {
-        if !self.0.is_known.load(Relaxed) {
-            self.away();
-        }
-    }
-
-    /// Marks the server as waiting on the connection, unless it is authenticated.
-    pub(crate) fn waits(&self) {
-        let Inner { strangers, id, network, leave, read, is_known } = &*self.0;
-        if is_known.load(Relaxed) {
-            return;
-        }
-        let units = 1 + read.load(Relaxed) / UNIT;
-        let held = Held { network: *network, units, since: Instant::now(), in_handshake: false, leave: leave.clone() };
-        let mut waiting = strangers.lock();
-        waiting.remove(*id);
-        waiting.insert(*id, held);
-        if units > 1 {
-            waiting.shrink();
-        }
-    }
-
-    /// Marks the request as complete and resets its byte count.
-    pub(crate) fn is_answered(&self) {
-        self.0.read.store(0, Relaxed);
-        self.waits();
-    }
-
-    /// Records bytes received from the client.
-    fn sent(&self, bytes: usize) {
-        let Inner { strangers, id, read, is_known, .. } = &*self.0;
-        if is_known.load(Relaxed) {
-            return;
-        }
-        let units = 1 + (read.fetch_add(bytes, Relaxed) + bytes) / UNIT;
-        let mut waiting = strangers.lock();
-        if units > 1 && waiting.idle.contains(id) {
-            drop(waiting);
-            return self.waits();
-        }
-        let Some(held) = waiting.guests.get_mut(id) else { return };
-        held.since = Instant::now();
-        let more = units.saturating_sub(held.units);
-        if more > 0 {
-            waiting.grow(*id, more);
-            waiting.shrink();
-        }
-    }
-
-    /// Waits until the connection is evicted. One whose credentials were already on their way stays.
-    pub(crate) async fn told_to_leave(&self) {
-        self.0.leave.notified().await;
-        if self.0.is_known.load(Relaxed) {
-            std::future::pending().await
-        }
-    }
-
-    fn away(&self) {
-        let mut waiting = self.0.strangers.lock();
-        if waiting.remove(self.0.id).is_some() && waiting.queued > 0 {
-            waiting.usher();
-        }
-    }
-}
-
-impl Visit {
-    /// Returns the connection handle.
-    pub(crate) fn guest(&self) -> &Guest {
-        &self.0
-    }
-}
-
-impl Drop for Visit {
-    fn drop(&mut self) {
-        // The handle outlives the connection, and must not register it again.
-        if !self.0.0.is_known.swap(true, Relaxed) {
-            self.0.away();
-        }
-    }
-}
-
-/// A stream whose bytes are counted.
-pub(crate) struct Counted<S> {
-    stream: S,
-    guest: Guest,
-}
-
-impl<S> Counted<S> {
-    pub(crate) fn new(stream: S, guest: Guest) -> Self {
-        Counted { stream, guest }
-    }
-}
-
-impl<S: AsyncRead + Unpin> AsyncRead for Counted<S> {
-    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<std::io::Result<()>> {
-        let before = buf.filled().len();
-        ready!(Pin::new(&mut self.stream).poll_read(cx, buf))?;
-        self.guest.sent(buf.filled().len() - before);
-        Poll::Ready(Ok(()))
-    }
-}
-
-impl<S: AsyncWrite + Unpin> AsyncWrite for Counted<S> {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<std::io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write(cx, buf)
-    }
-
-    fn poll_write_vectored(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        bufs: &[std::io::IoSlice<'_>],
-    ) -> Poll<std::io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write_vectored(cx, bufs)
-    }
-
-    fn is_write_vectored(&self) -> bool {
-        self.stream.is_write_vectored()
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<std::io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(cx)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<std::io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(cx)
+    fn remove(&mut self, id: u64) -> Option<Held> {
+        self.idle.remove(&id);
+        self.busy.remove(id);
+        self.unseat(id)
     }
 }
 
