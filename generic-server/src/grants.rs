@@ -5,20 +5,27 @@ use std::{
     future::poll_fn,
     pin::Pin,
     sync::{
-        Arc,
+        Arc, Weak,
         atomic::{AtomicBool, Ordering},
     },
     task::{Context, Poll, Waker},
+    time::Duration,
 };
 
 use apimachinery::request::RequestInfo;
 use async_trait::async_trait;
 use auth::User;
+use authn::TokenBasis;
 use bytes::Bytes;
 use http_body::{Frame, SizeHint};
+use thread_safe::WeakMap;
+use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
 use crate::body::{Body, BodyError};
+
+/// The time between two checks of what a token stands on.
+const TOKEN_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Decides whether a verified client certificate is still accepted.
 #[async_trait]
@@ -57,6 +64,52 @@ pub struct Trackers {
     pub certificates: Option<Arc<dyn CertificateTracker>>,
     /// Without it, a watch is authorized only when it opens.
     pub permissions: Option<Arc<dyn PermissionTracker>>,
+    /// Follows the tokens of open watches.
+    pub tokens: TokenTracker,
+}
+
+/// Ends the watches of tokens whose basis is gone. It polls, because a deletion can also take effect as time passes.
+pub struct TokenTracker {
+    /// By the address of their basis, which each grant keeps in use.
+    grants: WeakMap<usize, Grant>,
+    /// All checks are due at multiples of the interval after this, so that an idle server wakes once for them.
+    epoch: Instant,
+}
+
+impl Default for TokenTracker {
+    fn default() -> Self {
+        TokenTracker { grants: WeakMap::default(), epoch: Instant::now() }
+    }
+}
+
+impl TokenTracker {
+    /// Returns the grant that all watches with this basis share.
+    pub(crate) fn track(&self, basis: &Arc<dyn TokenBasis>) -> Arc<Grant> {
+        let mut is_new = false;
+        let grant = self.grants.get_or_insert_with(Arc::as_ptr(basis).addr(), || {
+            is_new = true;
+            Grant::new(Arc::default(), basis.clone())
+        });
+        if is_new {
+            let (basis, grant, epoch) = (basis.clone(), Arc::downgrade(&grant), self.epoch);
+            let follow = move || follow_token(basis.clone(), grant.clone(), epoch);
+            tokio::spawn(supervisor::supervise("watch-token", follow));
+        }
+        grant
+    }
+}
+
+/// Checks a basis until it is gone, or its watches have closed.
+async fn follow_token(basis: Arc<dyn TokenBasis>, grant: Weak<Grant>, epoch: Instant) {
+    loop {
+        let periods = epoch.elapsed().as_secs() / TOKEN_INTERVAL.as_secs() + 1;
+        sleep_until(epoch + Duration::from_secs(periods * TOKEN_INTERVAL.as_secs())).await;
+        let Some(withdrawal) = grant.upgrade().map(|grant| grant.withdrawal.clone()) else { return };
+        if basis.is_gone().await {
+            tracing::debug!(?basis, "ending the watches of a withdrawn token");
+            return withdrawal.withdraw();
+        }
+    }
 }
 
 /// A tracker's end of a [`Grant`].
@@ -98,6 +151,8 @@ impl Grant {
 #[derive(Clone, Default)]
 pub(crate) struct Grants {
     pub(crate) certificate: Option<Arc<Grant>>,
+    /// The token of a watch.
+    pub(crate) token: Option<Arc<Grant>>,
     pub(crate) permissions: Vec<Arc<Grant>>,
     /// The room for its body.
     pub(crate) upload: Option<Arc<Grant>>,
@@ -105,7 +160,7 @@ pub(crate) struct Grants {
 
 impl Grants {
     fn all(&self) -> impl Iterator<Item = &Arc<Grant>> {
-        self.certificate.iter().chain(&self.permissions).chain(&self.upload)
+        self.certificate.iter().chain(&self.token).chain(&self.permissions).chain(&self.upload)
     }
 
     fn cutoff(self) -> Cutoff {

@@ -17,6 +17,15 @@ pub struct TokenOwner {
     pub audiences: Arc<[Str]>,
     /// Annotations and warnings about the token's use.
     pub notes: Option<Arc<TokenNotes>>,
+    /// What the token's watches depend on. Without it, they stay open whatever becomes of the token.
+    pub basis: Option<Arc<dyn TokenBasis>>,
+}
+
+/// What a token stands on, such as an account or a line in a file. It does not include the token, and does not expire.
+#[async_trait]
+pub trait TokenBasis: fmt::Debug + Send + Sync {
+    /// Returns whether it is known to be gone. It is asked often, so it should answer from memory while all is well.
+    async fn is_gone(&self) -> bool;
 }
 
 /// The audit annotations and client warnings that using a token produces.
@@ -38,7 +47,7 @@ impl TokenNotes {
 impl TokenOwner {
     /// Creates an owner without notes.
     pub fn new(user: Arc<User>, audiences: Arc<[Str]>) -> Self {
-        TokenOwner { user, audiences, notes: None }
+        TokenOwner { user, audiences, notes: None, basis: None }
     }
 }
 

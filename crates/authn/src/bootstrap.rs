@@ -11,7 +11,7 @@ use async_trait::async_trait;
 use auth::User;
 
 pub use crate::compat::FindSecret;
-use crate::{Refusal, TokenAuthenticator, TokenError, TokenOwner, bearer_token::audiences_of};
+use crate::{Refusal, TokenAuthenticator, TokenBasis, TokenError, TokenOwner, bearer_token::audiences_of};
 
 const TYPE: &str = "bootstrap.kubernetes.io/token";
 const GROUP: &str = "system:bootstrappers";
@@ -24,6 +24,11 @@ pub trait Secrets: Send + Sync {
     /// # Errors
     /// It is not known whether the Secret exists.
     async fn find(&self, name: &str) -> Result<Option<Value>, TokenError>;
+
+    /// Returns what tells that a Secret is gone, if the source can follow it.
+    fn basis(&self, _secret: Meta<'_>) -> Option<Arc<dyn TokenBasis>> {
+        None
+    }
 }
 
 /// The bootstrap token authenticator.
@@ -50,7 +55,10 @@ impl TokenAuthenticator for BootstrapTokens {
             return Ok(None);
         };
         match user_of(&held, id, secret, Timestamp::now()) {
-            Ok(user) => Ok(Some(TokenOwner::new(Arc::new(user.authenticated()), audiences))),
+            Ok(user) => {
+                let basis = self.secrets.basis(Meta::of(&held));
+                Ok(Some(TokenOwner { basis, ..TokenOwner::new(Arc::new(user.authenticated()), audiences) }))
+            }
             Err(why) => {
                 tracing::debug!(name, error = %why, "bootstrap token rejected by its Secret");
                 Ok(None)

@@ -29,7 +29,9 @@ mod token_file;
 pub mod webhook;
 pub mod websocket;
 
-pub use bearer_token::{TokenAuthenticator, TokenAuthenticators, TokenError, TokenNotes, TokenOwner, UnknownToken};
+pub use bearer_token::{
+    TokenAuthenticator, TokenAuthenticators, TokenBasis, TokenError, TokenNotes, TokenOwner, UnknownToken,
+};
 pub use cache::{CacheMetrics, CachedTokens, NoRandomNumbers};
 pub use certificate::{CertificateError, ClientCertificates, RequestHeader, RequestHeaderOptions};
 pub use csv::{CsvError, CsvFault};

@@ -1,13 +1,19 @@
 //! `--token-auth-file`: bearer tokens from a CSV file.
 
-use std::{collections::HashMap, sync::Arc};
+use std::{
+    collections::HashMap,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+};
 
 use apimachinery::{Str, go_text::is_print};
 use arc_swap::ArcSwap;
 use async_trait::async_trait;
 use auth::User;
 
-use super::{CsvError, TokenAuthenticator, TokenError, TokenOwner, bearer_token::audiences_of, csv};
+use super::{CsvError, TokenAuthenticator, TokenBasis, TokenError, TokenOwner, bearer_token::audiences_of, csv};
 
 /// An error loading a token file. Displays upstream's message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -37,8 +43,22 @@ pub enum TokenFileError {
 /// Static bearer tokens. The file's columns are token, user name, uid, and optionally a quoted list of groups.
 #[derive(Debug, Default)]
 pub struct StaticTokens {
-    tokens: ArcSwap<HashMap<Str, Arc<User>>>,
+    tokens: ArcSwap<HashMap<Str, Arc<Line>>>,
     audiences: Arc<[Str]>,
+}
+
+/// A line of the file, without its token. It is kept across reloads for as long as it is unchanged.
+#[derive(Debug)]
+struct Line {
+    user: Arc<User>,
+    is_removed: AtomicBool,
+}
+
+#[async_trait]
+impl TokenBasis for Line {
+    async fn is_gone(&self) -> bool {
+        self.is_removed.load(Relaxed)
+    }
 }
 
 impl StaticTokens {
@@ -47,7 +67,9 @@ impl StaticTokens {
     /// # Errors
     /// Reports the problem and its line.
     pub fn parse(file: &str, text: &str, audiences: Arc<[Str]>) -> Result<Self, TokenFileError> {
-        Ok(StaticTokens { tokens: ArcSwap::from_pointee(read(file, text)?), audiences })
+        let tokens = StaticTokens { tokens: ArcSwap::default(), audiences };
+        tokens.replace(file, text)?;
+        Ok(tokens)
     }
 
     /// Replaces the tokens with those in new file contents.
@@ -55,12 +77,21 @@ impl StaticTokens {
     /// # Errors
     /// See [`Self::parse`]. The old tokens stay in use.
     pub fn replace(&self, file: &str, text: &str) -> Result<(), TokenFileError> {
-        self.tokens.store(Arc::new(read(file, text)?));
+        let before = self.tokens.load_full();
+        let line = |(token, user): (Str, Arc<User>)| {
+            let unchanged = before.get(&token).filter(|line| line.user == user).cloned();
+            (token, unchanged.unwrap_or_else(|| Arc::new(Line { user, is_removed: AtomicBool::new(false) })))
+        };
+        let lines: Arc<HashMap<_, _>> = Arc::new(read(file, text)?.into_iter().map(line).collect());
+        for (token, old) in self.tokens.swap(lines.clone()).iter() {
+            if !lines.get(token).is_some_and(|new| Arc::ptr_eq(new, old)) {
+                old.is_removed.store(true, Relaxed);
+            }
+        }
         Ok(())
     }
 
-    /// Returns the owner of a token.
-    fn owner(&self, token: &str) -> Option<Arc<User>> {
+    fn line(&self, token: &str) -> Option<Arc<Line>> {
         self.tokens.load().get(token).cloned()
     }
 }
@@ -131,14 +162,21 @@ fn mistakes(fields: &[String]) -> impl Iterator<Item = &'static str> {
 #[async_trait]
 impl TokenAuthenticator for StaticTokens {
     async fn authenticate(&self, token: &str, audiences: Option<&[Str]>) -> Result<Option<TokenOwner>, TokenError> {
-        let Some(user) = self.owner(token) else { return Ok(None) };
-        Ok(audiences_of(&self.audiences, audiences).map(|audiences| TokenOwner::new(user, audiences)))
+        let Some(line) = self.line(token) else { return Ok(None) };
+        let owner = |audiences| TokenOwner { user: line.user.clone(), audiences, notes: None, basis: Some(line) };
+        Ok(audiences_of(&self.audiences, audiences).map(owner))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    impl StaticTokens {
+        fn owner(&self, token: &str) -> Option<Arc<User>> {
+            Some(self.line(token)?.user.clone())
+        }
+    }
 
     fn parse(text: &str) -> Result<StaticTokens, String> {
         StaticTokens::parse("t.csv", text, Arc::default()).map_err(|why| why.to_string())

@@ -6,11 +6,12 @@ use std::{collections::HashSet, sync::Arc, time::Instant};
 use apimachinery::{
     Str,
     meta::{Timestamp, status::Status},
+    request::Verb,
 };
 use auth::User;
 use authn::{
-    CertificateError, ClientCertificates, Refusal, RequestHeader, TokenAuthenticators, TokenOwner, UnknownToken,
-    websocket, websocket::WebSocketTokenError,
+    CertificateError, ClientCertificates, Refusal, RequestHeader, TokenAuthenticators, TokenBasis, TokenOwner,
+    UnknownToken, websocket, websocket::WebSocketTokenError,
 };
 use http::header::AUTHORIZATION;
 
@@ -128,6 +129,9 @@ pub(super) async fn step(
         deadline::within(request.deadline, pipeline.authentication.authenticate(request, check)).await.flatten();
     recorder.authenticated(request, &outcome);
     reply.token_notes = request.extensions.remove();
+    if let Some(basis) = request.extensions.remove::<Arc<dyn TokenBasis>>() {
+        reply.grants.token = Some(pipeline.front.trackers.tokens.track(&basis));
+    }
     // Unauthenticated HTTP/2 connections are costly, so close them after each response, as upstream does
     // (CVE-2023-44487).
     let is_stranger = outcome.is_err() || request.user.is_anonymous();
@@ -264,13 +268,19 @@ impl Authentication {
     }
 }
 
-/// Returns the owner of the request's token, and records the token's notes for the audit log and the client.
+/// Returns the owner of the request's token, and records the token's notes for the audit log and the client, and
+/// its basis for a watch.
 fn noted(request: &mut Request, owner: TokenOwner) -> Arc<User> {
     if let Some(notes) = owner.notes {
         for (key, value) in &notes.annotations {
             request.audit.annotate(*key, value.clone());
         }
         request.extensions.insert(notes);
+    }
+    if request.info.verb == Verb::Watch
+        && let Some(basis) = owner.basis
+    {
+        request.extensions.insert(basis);
     }
     owner.user
 }

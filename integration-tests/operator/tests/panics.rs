@@ -324,7 +324,7 @@ fn ends_a_watch_without_its_binding(server: &Server) {
     until("the watch is open", || server.get("/metrics").text().lines().any(is_open));
     assert_eq!(server.ask("admintoken", "DELETE", &format!("{RBAC}/rolebindings/watcher"), "").status, 200);
     assert_eq!(watch.join().expect("no panic").expect("the server ends it").status, 200);
-    server.recovers(&["watch-reauthorization"]);
+    server.recovers(&["watch-reauthorization", "watch-token"]);
 }
 
 fn deletes_a_definition(server: &Server) {

@@ -10,14 +10,24 @@ use std::{
 };
 
 use cluster::Cluster;
-use integration_tests::Connection;
+use integration_tests::{Connection, wait_for};
 use kinds::Access;
+use serde_json::json;
 
+const TEMPLATES: &str = "/api/v1/namespaces/default/podtemplates";
 /// What an overloaded machine may add to a stated time.
 const SLACK: Duration = Duration::from_secs(15);
 
 /// The first cell of a row in the reference, its seconds, the status afterward, and what gives the access.
 type Row = (&'static str, u64, u16, fn(&Cluster) -> Access<'_>);
+
+/// The rows whose watches the reference promises to end.
+fn ends_watches(what: &str) -> bool {
+    let row = REFERENCE.lines().find(|line| line.starts_with(&format!("| {what} |"))).expect("a row");
+    row.rsplit('|').nth(1).is_some_and(|cell| cell.starts_with(" End"))
+}
+
+const REFERENCE: &str = include_str!("../../../docs/guides/revocation.md");
 
 const TABLE: &[Row] = &[
     ("Revoke a client's or a front proxy's certificate", 5, 401, kinds::revoked_certificate),
@@ -50,9 +60,8 @@ const TABLE: &[Row] = &[
 
 #[test]
 fn reference_states_the_times() {
-    let reference = include_str!("../../../docs/guides/revocation.md");
     for (what, seconds, ..) in TABLE {
-        assert!(reference.contains(&format!("| {what} | {seconds} s")), "{what}");
+        assert!(REFERENCE.contains(&format!("| {what} | {seconds} s")), "{what}");
     }
 }
 
@@ -63,6 +72,13 @@ fn withdrawn_access_ends_in_time() {
     let kept = cluster.keys[0].sign(&cluster.account("kept"));
     let is_kept = || cluster.replicas.iter().all(|replica| replica.ask(&kept, "GET", "/api", None).status == 200);
     assert!(is_kept());
+    // The watches of all credentials need a permission that outlasts them.
+    let rbac = "/apis/rbac.authorization.k8s.io/v1";
+    let rules = json!([{"apiGroups": [""], "resources": ["podtemplates"], "verbs": ["watch"]}]);
+    cluster.create(&format!("{rbac}/clusterroles"), "templates", json!({"rules": rules}));
+    let binding = json!({"roleRef": {"kind": "ClusterRole", "name": "templates"},
+        "subjects": [{"kind": "Group", "name": "system:authenticated"}]});
+    cluster.create(&format!("{rbac}/clusterrolebindings"), "templates", binding);
     // The last row's reload empties the cache that the row before it tests.
     let (last, others) = TABLE.split_last().expect("rows");
     thread::scope(|scope| {
@@ -92,8 +108,24 @@ fn check(cluster: &Cluster, &(what, seconds, refusal, give): &Row) {
         }
     };
     comes_to(200, Duration::from_secs(60));
+    let watch = |mut connection: Connection| {
+        wait_for(what, || connection.ask(&format!("GET {TEMPLATES}?watch=true"), &client.headers) == 200);
+        connection
+    };
+    let watches = (refusal == 401).then(|| open().map(watch));
     withdraw();
     let took = comes_to(refusal, Duration::from_secs(seconds) + SLACK);
     eprintln!("{what}: {took:.1?}");
     assert_eq!(open().each_mut().map(ask), [refusal; 2], "{what}, on new connections");
+    let Some(mut watches) = watches else { return };
+    if ends_watches(what) {
+        assert!(watches.iter_mut().all(|watch| !watch.receives("a text that never comes")), "{what}");
+    } else {
+        // This is longer than the interval at which tokens are checked.
+        sleep(Duration::from_secs(3));
+        let name = format!("after-{}", what.replace(|c: char| !c.is_ascii_lowercase(), ""));
+        let spec = json!({"containers": [{"name": "a", "image": "a"}]});
+        cluster.create(TEMPLATES, &name, json!({"template": {"spec": spec}}));
+        assert!(watches.iter_mut().all(|watch| watch.receives(&name)), "{what}");
+    }
 }

@@ -1,17 +1,21 @@
 //! Looks up the objects that a token is bound to: its service account, and a pod, secret, or node.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicU64, Ordering},
+use std::{
+    fmt,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
 };
 
 use apimachinery::{
     Str, Value,
     codec::{json, scan},
     go_text::quote,
-    meta::{TimeForm, Timestamp},
+    meta::{Meta, TimeForm, Timestamp},
 };
-use authn::TokenError;
+use async_trait::async_trait;
+use authn::{TokenBasis, TokenError};
 use registry::{Lister, Listers};
 use storage::cache::{CacheEntry, Object, ReadAt};
 
@@ -22,7 +26,7 @@ use super::claims::LEEWAY;
 pub struct Lookup {
     pub(super) accounts: Arc<Lister>,
     pub(super) pods: Arc<Lister>,
-    pub(super) secrets: Arc<Lister>,
+    pub(crate) secrets: Arc<Lister>,
     pub(super) nodes: Arc<Lister>,
 }
 
@@ -35,11 +39,14 @@ pub(super) enum Kind {
     LegacyAccount,
     Pod,
     Secret,
+    /// The Secret that holds a token, which is invalid as soon as its deletion begins.
+    TokenSecret,
     Node,
 }
 
 /// An object that a token is bound to.
-pub(super) struct Bound {
+#[derive(Debug)]
+pub(crate) struct Bound {
     kind: Kind,
     namespace: Str,
     name: Str,
@@ -47,6 +54,34 @@ pub(super) struct Bound {
     key: String,
     /// The [`Object::serial`] of the state that last matched, which need not be examined again.
     seen: AtomicU64,
+}
+
+/// The objects that a token depends on.
+pub(crate) struct BoundObjects {
+    lookup: Lookup,
+    pub(super) objects: Vec<Bound>,
+}
+
+impl fmt::Debug for BoundObjects {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.objects.fmt(f)
+    }
+}
+
+#[async_trait]
+impl TokenBasis for BoundObjects {
+    async fn is_gone(&self) -> bool {
+        let now = Timestamp::now().seconds();
+        for bound in &self.objects {
+            // While a cache loads, every open watch would ask the store instead.
+            if self.lookup.lister(bound.kind).cache().synced().is_ok()
+                && matches!(self.lookup.check(bound, now).await, Err(TokenError::Invalid(_)))
+            {
+                return true;
+            }
+        }
+        false
+    }
 }
 
 const INVALIDATED: &str = "service account token has been invalidated";
@@ -67,7 +102,7 @@ impl Lookup {
         match kind {
             Kind::Account | Kind::LegacyAccount => &self.accounts,
             Kind::Pod => &self.pods,
-            Kind::Secret => &self.secrets,
+            Kind::Secret | Kind::TokenSecret => &self.secrets,
             Kind::Node => &self.nodes,
         }
     }
@@ -83,6 +118,16 @@ impl Lookup {
             key: self.lister(kind).key(namespace, name),
             seen: AtomicU64::new(0),
         }
+    }
+
+    /// Describes the Secret that holds a token.
+    pub(crate) fn token_secret(&self, secret: Meta<'_>) -> Bound {
+        self.bound(Kind::TokenSecret, secret.namespace(), secret.name(), secret.uid())
+    }
+
+    /// Follows a token's objects.
+    pub(crate) fn objects(&self, objects: Vec<Bound>) -> BoundObjects {
+        BoundObjects { lookup: self.clone(), objects }
     }
 
     /// Checks that the object still exists and is the one the token was issued for. `now` is in seconds.
@@ -135,7 +180,7 @@ impl Bound {
             None => self.seen.store(object.serial(), Ordering::Relaxed),
             Some(at) => {
                 let at = Timestamp::parse(&at, TimeForm::Seconds).map_or(i64::MAX, Timestamp::seconds);
-                if self.kind == Kind::LegacyAccount || at < now - LEEWAY {
+                if matches!(self.kind, Kind::LegacyAccount | Kind::TokenSecret) || at < now - LEEWAY {
                     return Err(self.deleted());
                 }
             }
@@ -164,7 +209,7 @@ impl Bound {
             Kind::Account => return format!("service account UID ({found}) does not match claim ({claimed})"),
             Kind::LegacyAccount => return format!("ServiceAccount UID ({found}) does not match claim ({claimed})"),
             Kind::Pod => "pod",
-            Kind::Secret => "secret",
+            Kind::Secret | Kind::TokenSecret => "secret",
             Kind::Node => "node",
         };
         format!("{bound} UID ({found}) does not match service account {bound} ref claim ({claimed})")

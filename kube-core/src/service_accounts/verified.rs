@@ -6,7 +6,7 @@ use apimachinery::Str;
 use auth::User;
 use aws_lc_rs::digest;
 
-use super::{claims::Validity, legacy::Legacy, lookup::Bound, notes::Noted};
+use super::{claims::Validity, legacy::Legacy, lookup::BoundObjects, notes::Noted};
 
 /// A token whose signature has been verified. Its validity must still be checked on each use.
 pub(super) struct Verified {
@@ -19,7 +19,7 @@ pub(super) struct Verified {
     pub(super) own_audiences: Arc<[Str]>,
     pub(super) validity: Validity,
     /// Objects that must exist.
-    pub(super) bound: Vec<Bound>,
+    pub(super) bound: Arc<BoundObjects>,
     /// The secret that must hold the token.
     pub(super) legacy: Option<Legacy>,
     /// Properties to report on use.

@@ -2,7 +2,10 @@
 
 use std::{collections::HashSet, sync::Arc};
 
-use apimachinery::{Str, meta::Timestamp};
+use apimachinery::{
+    Str,
+    meta::{Meta, Timestamp},
+};
 use async_trait::async_trait;
 use auth::{ExpiringCache, User};
 use authn::{Refusal, TokenAuthenticator, TokenError, TokenNotes, TokenOwner, jwt::Token};
@@ -12,7 +15,7 @@ use super::{
     TokenSettings,
     claims::{Claims, OwnClaims, Reference},
     legacy::{self, Legacy},
-    lookup::{Bound, Kind, Lookup},
+    lookup::{Bound, BoundObjects, Kind, Lookup},
     notes::{Noted, Uses},
     refusal,
     verified::{CAPACITY, MAX_KEPT_TOKEN, Verified, fingerprint},
@@ -54,7 +57,12 @@ impl TokenAuthenticator for Verifier {
             }
         };
         match self.judge(&verified, token, audiences, now, &mut notes).await {
-            Ok(audiences) => Ok(Some(TokenOwner { user: verified.user.clone(), audiences, notes: notes.if_any() })),
+            Ok((audiences, bound)) => Ok(Some(TokenOwner {
+                user: verified.user.clone(),
+                audiences,
+                notes: notes.if_any(),
+                basis: Some(bound),
+            })),
             Err(why) => Err(why.noted(notes)),
         }
     }
@@ -88,7 +96,7 @@ impl Verifier {
         issuer == legacy::ISSUER || self.settings.issuers.iter().any(|known| known == issuer)
     }
 
-    /// Checks that a verified token is currently valid, and returns the requested audiences that it matches.
+    /// Checks that a verified token is currently valid. Returns the requested audiences that it matches, and its objects.
     async fn judge(
         &self,
         verified: &Verified,
@@ -96,7 +104,7 @@ impl Verifier {
         audiences: Option<&[Str]>,
         now: i64,
         notes: &mut TokenNotes,
-    ) -> Result<Arc<[Str]>, TokenError> {
+    ) -> Result<(Arc<[Str]>, Arc<BoundObjects>), TokenError> {
         let audiences = self.shared_audiences(verified, audiences)?;
         verified.validity.check(now).map_err(|why| TokenError::Invalid(why.to_owned()))?;
         let legacy = verified.legacy.as_ref().filter(|_| self.settings.lookup);
@@ -107,10 +115,14 @@ impl Verifier {
             }
             None => None,
         };
-        for bound in &verified.bound {
+        for bound in &verified.bound.objects {
             self.lookup.check(bound, now).await?;
         }
+        let mut bound = verified.bound.clone();
         if let Some((legacy, secret)) = secret {
+            // The token does not name its Secret's UID.
+            let objects = vec![legacy.account(&self.lookup), self.lookup.token_secret(Meta::of(&secret))];
+            bound = Arc::new(self.lookup.objects(objects));
             let unmarked = legacy.check_mark(&secret, notes, &self.uses);
             if unmarked.is_ok() {
                 legacy.note_use(&self.lookup, notes, &self.uses).await;
@@ -121,7 +133,7 @@ impl Verifier {
             unmarked.map_err(TokenError::Invalid)?;
         }
         verified.noted.good(now, notes, &self.uses);
-        Ok(audiences)
+        Ok((audiences, bound))
     }
 
     /// Checks the signature and reads the claims.
@@ -150,7 +162,7 @@ impl Verifier {
             audiences,
             own_audiences: own,
             validity: claims.validity,
-            bound,
+            bound: Arc::new(self.lookup.objects(bound)),
             legacy,
             noted,
         };

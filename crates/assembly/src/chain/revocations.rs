@@ -31,7 +31,7 @@ impl Revocation {
         let (config, stop) = (assembly.config, assembly.lifecycle.close_connections());
         let stored = StoredList::new(storage.stores.main.clone(), &config.storage.prefix);
         revocation::follow(&self.certificates, config.data_dir.clone(), stored, &storage.listers, stop);
-        let mut trackers = Trackers { certificates: Some(self.certificates.clone()), permissions: None };
+        let mut trackers = Trackers { certificates: Some(self.certificates.clone()), ..Trackers::default() };
         if let Some(watches) = self.watches {
             watches.follow(stop);
             trackers.permissions = Some(watches);

@@ -1,4 +1,4 @@
-//! Watches under changes to RBAC.
+//! Watches under changes to RBAC and to their tokens.
 
 use std::sync::{
     Arc,
@@ -77,6 +77,42 @@ fn only_affected_watches_end() {
     delete(&server, LOCAL, "rolebindings/second");
     assert_ends(&mut twice);
     assert_eq!(checks(&server, "allowed"), allowed);
+}
+
+#[test]
+fn watches_end_with_their_token() {
+    const ACCOUNTS: &str = "/api/v1/namespaces/default/serviceaccounts";
+    let server = Server::start();
+    let lines = |groups: &str| format!("admintoken,admin,admin,system:masters\nchanged,changed,1,{groups}\n");
+    let write_tokens = |text: String| std::fs::write(path(&server, "tokens.csv"), text).expect("written");
+    write_tokens(lines("system:masters") + "removed,removed,2,system:masters\n");
+    server.in_the_end("the file is loaded", || server.ask("removed", "GET", SECRETS, None).status == 200);
+    let account = |name: &str, spec: Value| {
+        server.made(ACCOUNTS, json!({"metadata": {"name": name}}));
+        allow(&server, LOCAL, name, &format!("system:serviceaccount:default:{name}"), "watch");
+        let request = server.made(&format!("{ACCOUNTS}/{name}/token"), json!({"spec": spec}));
+        request["status"]["token"].as_str().expect("a token").to_owned()
+    };
+    server.made(SECRETS, json!({"metadata": {"name": "bound"}}));
+    let bound = account("bound", json!({"boundObjectRef": {"apiVersion": "v1", "kind": "Secret", "name": "bound"}}));
+    let mut ending = Vec::new();
+    for token in ["changed", "removed", &bound, &account("replaced", json!({}))] {
+        ending.extend(["", WEBSOCKET].map(|lines| watch(&server, token, lines)));
+    }
+    ending.push(watch(&server, "removed", "Impersonate-User: x\r\nImpersonate-Group: system:masters\r\n"));
+    let mut kept = ["admintoken", &account("kept", json!({}))].map(|token| watch(&server, token, ""));
+
+    write_tokens(lines("others"));
+    delete(&server, SECRETS, "/bound");
+    delete(&server, ACCOUNTS, "/replaced");
+    server.made(ACCOUNTS, json!({"metadata": {"name": "replaced"}}));
+    let label = json!({"metadata": {"labels": {"a": "b"}}});
+    assert_eq!(server.request("PATCH", &format!("{ACCOUNTS}/kept"), Some(&label)).status, 200);
+    ending.iter_mut().for_each(assert_ends);
+    // One more check passes.
+    std::thread::sleep(std::time::Duration::from_millis(2500));
+    server.made(SECRETS, json!({"metadata": {"name": "afterward"}}));
+    assert!(kept.iter_mut().all(|watch| watch.receives("afterward")));
 }
 
 #[test]

@@ -2,13 +2,15 @@
 
 use std::{sync::Arc, time::Duration};
 
-use apimachinery::{Str, Value};
+use apimachinery::{Str, Value, meta::Meta};
 use async_trait::async_trait;
 use authn::{
-    CacheMetrics, CachedTokens, NoRandomNumbers, TokenAuthenticator, TokenAuthenticators, TokenError,
+    CacheMetrics, CachedTokens, NoRandomNumbers, TokenAuthenticator, TokenAuthenticators, TokenBasis, TokenError,
     bootstrap::{BootstrapTokens, Secrets},
 };
-use registry::{Lister, Listers};
+use registry::Listers;
+
+use crate::service_accounts::Lookup;
 
 /// How long a successful token authentication is cached (as in upstream).
 const SUCCESS_TTL: Duration = Duration::from_secs(10);
@@ -40,8 +42,8 @@ impl BearerTokens {
         all.push(service_accounts);
         let mut cached: Vec<Arc<dyn TokenAuthenticator>> = Vec::new();
         if self.bootstrap {
-            let secrets = listers.of("", "secrets").clone();
-            cached.push(Arc::new(BootstrapTokens::with_secrets(audiences.clone(), SystemSecrets(secrets))));
+            let secrets = SystemSecrets(Lookup::new(listers));
+            cached.push(Arc::new(BootstrapTokens::with_secrets(audiences.clone(), secrets)));
         }
         cached.extend(self.remote);
         if !cached.is_empty() {
@@ -52,13 +54,18 @@ impl BearerTokens {
 }
 
 /// The stored secrets of kube-system.
-struct SystemSecrets(Arc<Lister>);
+struct SystemSecrets(Lookup);
 
 #[async_trait]
 impl Secrets for SystemSecrets {
     async fn find(&self, name: &str) -> Result<Option<Value>, TokenError> {
-        let found = self.0.find("kube-system", name).await;
-        let decoded = found.and_then(|found| found.map(|secret| self.0.decode(&secret.json())).transpose());
+        let secrets = &self.0.secrets;
+        let found = secrets.find("kube-system", name).await;
+        let decoded = found.and_then(|found| found.map(|secret| secrets.decode(&secret.json())).transpose());
         decoded.map_err(|status| TokenError::undecided(status.message))
+    }
+
+    fn basis(&self, secret: Meta<'_>) -> Option<Arc<dyn TokenBasis>> {
+        Some(Arc::new(self.0.objects(vec![self.0.token_secret(secret)])))
     }
 }
