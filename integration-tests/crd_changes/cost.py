@@ -7,6 +7,7 @@ import tempfile
 from pathlib import Path
 
 from testbed.client import Client, Json
+from testbed.definitions import UNPROTECTED
 from testbed.isolation import run_isolated
 from testbed.processes import ApiServer, write_server_files
 
@@ -24,7 +25,7 @@ def definition(field: str) -> Json:
     schema = {"openAPIV3Schema": {"type": "object", "properties": {"spec": spec}}}
     versions = [{"name": "v1", "served": True, "storage": True, "schema": schema}]
     return {
-        "metadata": {"name": "ws.cost.test"},
+        "metadata": {"name": "ws.cost.test", "annotations": UNPROTECTED},
         "spec": {
             "group": "cost.test",
             "scope": "Cluster",

@@ -21,6 +21,7 @@ from pathlib import Path
 import yaml
 
 from testbed.client import HOST, Client, Json, Response
+from testbed.definitions import UNPROTECTED
 from testbed.isolation import run_isolated
 from testbed.processes import ApiServer, EtcdMember, write_server_files
 
@@ -123,7 +124,8 @@ class Trial:
 
     def _define(self, change: Change) -> bool:
         spec = change.old | {"group": change.group, "scope": "Cluster", "conversion": None}
-        answer = self._both(change, "POST", CRDS, {"metadata": {"name": change.name}, "spec": spec})
+        metadata = {"name": change.name, "annotations": UNPROTECTED}
+        answer = self._both(change, "POST", CRDS, {"metadata": metadata, "spec": spec})
         self.counts["refused CRDs"] += not answer.ok
         return answer.ok
 

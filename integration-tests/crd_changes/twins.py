@@ -5,6 +5,7 @@ from collections import Counter
 
 from lifecycle.versions import TEXT, struct
 from testbed.client import Client, Endpoint, Json, Response, until
+from testbed.definitions import UNPROTECTED
 
 from .generator import APPLIERS, MARKER, Case, Webhook, Write, value_at
 from .managers import moved_to_v2
@@ -13,6 +14,7 @@ from .readings import changed_fields
 CRDS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 SUCCEEDED = "MigrationSucceeded"
 TIMEOUT = 120
+LIFTED = {"metadata": {"annotations": UNPROTECTED}}
 # The number of writes to one object.
 WRITES = 6
 
@@ -79,19 +81,20 @@ class Twins:
     def _migrate(self) -> bool:
         """Makes v2 the storage version, and returns whether the migration succeeded."""
         change = self._change()
-        self._send(self._twin, "PATCH", self._definition, change)
+        is_refused_by_default = self._client.request(self._twin, "PATCH", self._definition, change).status == 403
+        self._send(self._twin, "PATCH", self._definition, change | LIFTED)
         losses = [loss for name in self._stored if (loss := self._loss(name))]
         # The safeguards may also stop for a value of the wrong type, and for an erased one that a default restores.
         doubtful = self._case.erased() & {name for item in self._stored.values() for name in item["spec"]}
         is_harmless = not losses and not doubtful and all(field.change != "retyped" for field in self._case.fields)
+        _require(not (is_refused_by_default and is_harmless), "the default check refused a harmless change")
         response = self._client.request(self._guarded, "PATCH", self._definition, change)
         self.counts["changes accepted" if response.ok else "changes refused"] += 1
         if response.ok:
             _require(not losses, f"protection accepted a loss: {losses}")
         else:
             _require(response.status == 403 and not is_harmless, f"protection refused a harmless change: {response}")
-            lifted = {"metadata": {"annotations": {"kube-apiserver/protect-objects": "false"}}}
-            self._send(self._guarded, "PATCH", self._definition, lifted)
+            self._send(self._guarded, "PATCH", self._definition, LIFTED)
             self._send(self._guarded, "PATCH", self._definition, change)
         condition = self._outcome()
         has_succeeded = bool(condition["reason"] == SUCCEEDED)

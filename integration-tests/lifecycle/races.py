@@ -6,6 +6,7 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 
 from testbed.client import Json, Response, until
+from testbed.definitions import UNPROTECTED
 
 from . import definitions, schemas
 from .api import CONFIG_MAPS, SECRETS, TIMEOUT, Api, Key, Resource, Write
@@ -29,6 +30,7 @@ def change_schema(workload: Workload, *, concurrently: bool) -> None:
         definitions.fields_of(version).update(spec=new, edition=definitions.edition(edition))
         version["storage"] = version is storage
     change = workload.touch(key)
+    change.body["metadata"]["annotations"] = dict(UNPROTECTED)
     change.body["spec"] = {"versions": versions}
     probe = workload.creation(resource, {"metadata": {"name": "probe"}, "edition": edition}, WRITERS)
     workload.report.log(f"- schema of {resource.plural}: {', '.join(changes)}")

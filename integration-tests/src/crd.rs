@@ -14,6 +14,11 @@ pub fn definition(name: &str, kind: &str, scope: &str, versions: &[Value]) -> Va
     })
 }
 
+/// Builds the metadata of a CRD whose updates may destroy stored values.
+pub fn unprotected() -> Value {
+    json!({"annotations": {"kube-apiserver/protect-objects": "false"}})
+}
+
 /// Builds a served version.
 pub fn version(name: &str, is_stored: bool, schema: Value) -> Value {
     json!({"name": name, "served": true, "storage": is_stored, "schema": {"openAPIV3Schema": schema}})

@@ -20,7 +20,7 @@ pub(crate) use view::{Definition, Names, Version};
 /// The finalizer of a CRD whose objects have not been cleaned up yet.
 pub(crate) const CLEANUP: &str = "customresourcecleanup.apiextensions.k8s.io";
 
-/// The annotation that protects a CRD's objects.
+/// The annotation that protects a CRD's objects strictly, or not at all.
 pub(crate) const PROTECT: &str = "kube-apiserver/protect-objects";
 /// Its only value that does not protect them, so that a misspelling loses nothing.
 pub(crate) const UNPROTECT: &str = "false";

@@ -97,7 +97,7 @@ impl<'a> Definition<'a> {
         self.0.str_at(&["spec", "conversion", "strategy"]) == Some("Webhook")
     }
 
-    /// Returns whether the CRD's objects are protected, or `None` if it leaves that to the server.
+    /// Returns whether the CRD's objects are protected strictly or not at all, or `None` if it leaves that to the server.
     pub(crate) fn protection(self) -> Option<bool> {
         Meta::of(self.0).annotation(PROTECT).map(|value| value != UNPROTECT)
     }

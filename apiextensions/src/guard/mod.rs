@@ -1,6 +1,7 @@
-//! Warns of what a write to a CRD does to its objects, and refuses it if they are protected and would be harmed.
+//! Warns of what a write to a CRD does to its objects, and refuses an update that is proven to destroy users' values.
+//! Strict protection also refuses other losses, an incomplete check, and a deletion.
 //!
-//! Differs: upstream does neither. Without protection, no verdict changes.
+//! Differs: upstream does none of this.
 
 mod scan;
 
@@ -25,16 +26,16 @@ use registry::{
     fields::items,
 };
 
-use self::scan::{judge, scan};
+use self::scan::{Judgment, judge, scan};
 use crate::{
     definition::{Definition, PROTECT, UNPROTECT},
     impact::{CrdChange, Impact, Webhooks, is_additive},
     serving::{Dependencies, idle_lister, is_migrated, unserved_webhook},
 };
 
-/// The longest time that a request reads objects for the sake of a warning.
-const MAX_WARNING_TIME: Duration = Duration::from_secs(10);
-/// The longest time that it reads protected objects. It is refused afterwards.
+/// The longest time that a request reads objects. It passes afterwards, with a warning.
+const MAX_CHECK_TIME: Duration = Duration::from_secs(10);
+/// The longest time that it reads strictly protected objects. It is refused afterwards.
 const MAX_PROTECTION_TIME: Duration = Duration::from_secs(30);
 /// How long an additive change waits for the conversion webhook, before it is checked without it.
 const ADDITIVE_WAIT: Duration = Duration::from_secs(3);
@@ -42,6 +43,8 @@ const ADDITIVE_WAIT: Duration = Duration::from_secs(3);
 const ANNOTATIONS_SIZE: usize = 256 << 10;
 /// A write through another version would erase the fields which that version lacks, and a patch may erase managers.
 const REWRITE: &str = "rewrite them with an empty apply through the storage version and no other, then ";
+const LOSES_DATA: &str = "the change loses data";
+const NOT_LISTED: &str = "you may not list them";
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
 /// How a server looks after custom resources when their CRD is changed or deleted.
@@ -56,7 +59,7 @@ pub struct Safeguards {
 }
 
 impl Safeguards {
-    /// Returns the defaults: warnings, and protection for the CRDs that ask for it.
+    /// Returns the defaults: warnings, and strict protection only for the CRDs that ask for it.
     pub fn new(authorizer: Arc<dyn Authorizer>) -> Self {
         Safeguards { authorizer, warns: true, protects_all: false }
     }
@@ -116,17 +119,18 @@ impl Guard {
         new: &Value,
         warnings: &mut Vec<String>,
     ) -> Result<(), Status> {
-        // A manifest that merely lacks the annotation does not lift the protection for its own change.
-        let was_protected = self.safeguards.protects_all || Definition(old).protection() == Some(true);
-        let is_protected = Definition(new).protection().unwrap_or(was_protected);
-        if was_protected && !self.safeguards.protects_all && Definition(new).protection().is_none() {
+        // A manifest that merely lacks the annotation is still judged by the stored one.
+        let (stored, sent) = (Definition(old).protection(), Definition(new).protection());
+        let annotation = sent.or(stored);
+        if stored == Some(true) && sent.is_none() && !self.safeguards.protects_all {
             warnings.push(format!(
-                "{}: this update removes the annotation {PROTECT}, so its objects are no longer protected; add it to \
-                 the manifest to keep them protected",
+                "{}: this update removes the annotation {PROTECT}, so its objects are no longer strictly protected; \
+                 add it to the manifest to keep them so",
                 a.name
             ));
         }
-        if !is_protected && !self.safeguards.warns || old.get("spec") == new.get("spec") {
+        let is_exempt = annotation == Some(false);
+        if is_exempt && !self.safeguards.warns || old.get("spec") == new.get("spec") {
             return Ok(());
         }
         let prepare = || {
@@ -135,25 +139,43 @@ impl Guard {
         };
         let Some((change, lister)) = offload::once(usize::MAX, prepare) else { return Ok(()) };
         let may_list = self.may_list(a, old).await;
-        if !may_list && !is_protected {
+        if is_exempt && !may_list {
             if a.dry_run {
                 warnings.push(not_listed(old));
             }
             return Ok(());
         }
-        let impact = if is_protected {
-            self.protected_impact(&lister, &a.user.name, &change, Definition(old), Definition(new)).await
+        let impact = if annotation.unwrap_or(self.safeguards.protects_all) {
+            let impact = self.protected_impact(&lister, &a.user.name, &change, Definition(old), Definition(new)).await;
+            if impact.loses_data() || !impact.is_complete() {
+                let harm = if impact.loses_data() { LOSES_DATA } else { "not all of them could be checked" };
+                let details = if may_list { format!(": {}", impact.sentences("").join("; ")) } else { String::new() };
+                return Err(refusal(a, old, &format!("its objects are protected, and {harm}{details}")));
+            }
+            impact
         } else {
-            // A warning is not worth making every update of the CRD wait for its webhook.
-            judge(&lister, &a.user.name, MAX_WARNING_TIME, &change, None).await
+            // No webhook is called, since installers stop it while they upgrade its CRDs.
+            let Judgment { impact, proven_losses } = judge(&lister, &a.user.name, MAX_CHECK_TIME, &change, None).await;
+            if !is_exempt && proven_losses.loses_data() {
+                let losses = if may_list {
+                    proven_losses.sentences("")
+                } else {
+                    proven_losses.anonymous_losses(|field| change.declared_part(field))
+                };
+                return Err(refusal(a, old, &format!("{LOSES_DATA}: {}", losses.join("; "))));
+            }
+            impact
         };
-        if is_protected && (impact.loses_data() || !impact.is_complete()) {
-            let harm = if impact.loses_data() { "the change loses data" } else { "not all of them could be checked" };
-            let details = if may_list { format!(": {}", impact.sentences("").join("; ")) } else { String::new() };
-            return Err(refusal(a, old, &format!("{harm}{details}")));
-        }
-        if may_list && self.safeguards.warns {
-            warnings.extend(impact.sentences(&format!("{}: ", a.name)));
+        if self.safeguards.warns {
+            let prefix = format!("{}: ", a.name);
+            if may_list {
+                warnings.extend(impact.sentences(&prefix));
+            } else {
+                warnings.extend(impact.anonymous_gaps().iter().map(|gap| format!("{prefix}{gap}")));
+                if a.dry_run {
+                    warnings.push(format!("{prefix}other effects on its objects are not shown, because {NOT_LISTED}"));
+                }
+            }
         }
         Ok(())
     }
@@ -171,14 +193,14 @@ impl Guard {
             Some(Webhooks { old: unserved_webhook(old, &self.dependencies), new })
         });
         if webhooks.is_none() || !offload::once(usize::MAX, || is_additive(old, new)) {
-            return judge(lister, user, MAX_PROTECTION_TIME, change, webhooks.as_ref()).await;
+            return judge(lister, user, MAX_PROTECTION_TIME, change, webhooks.as_ref()).await.impact;
         }
-        let impact = judge(lister, user, ADDITIVE_WAIT, change, webhooks.as_ref()).await;
+        let impact = judge(lister, user, ADDITIVE_WAIT, change, webhooks.as_ref()).await.impact;
         if impact.is_complete() || impact.loses_data() {
             return impact;
         }
         // Installers such as clusterctl stop the webhook while they upgrade its CRDs.
-        judge(lister, user, MAX_PROTECTION_TIME, change, None).await
+        judge(lister, user, MAX_PROTECTION_TIME, change, None).await.impact
     }
 
     async fn delete(&self, a: &Attributes<'_>, old: &Value, warnings: &mut Vec<String>) -> Result<(), Status> {
@@ -211,7 +233,7 @@ impl Guard {
             }
         };
         if is_protected {
-            return Err(refusal(a, old, &format!("deleting it also deletes {objects}")));
+            return Err(refusal(a, old, &format!("its objects are protected, and deleting it also deletes {objects}")));
         }
         warnings.push(format!("{name}: deleting it also deletes {objects}"));
         Ok(())
@@ -237,7 +259,7 @@ impl Guard {
                     *count += 1;
                 }
             };
-            is_scanned = scan(&lister, &a.user.name, MAX_WARNING_TIME, &mut visit).await.is_ok();
+            is_scanned = scan(&lister, &a.user.name, MAX_CHECK_TIME, &mut visit).await.is_ok();
         }
         let is_counted = is_scanned && is_readable;
         let storage = Definition(old).storage_version().map(|version| version.name()).unwrap_or_default();
@@ -269,8 +291,9 @@ impl Guard {
 }
 
 fn refusal(a: &Attributes<'_>, definition: &Value, harm: &str) -> Status {
-    let way_on = format!("to allow it, set the annotation {PROTECT}={UNPROTECT}");
-    a.forbidden(definition, format!("its objects are protected, and {harm}; {way_on}"))
+    let name = Meta::of(definition).name();
+    let command = format!("kubectl annotate crd {name} {PROTECT}={UNPROTECT} --overwrite");
+    a.forbidden(definition, format!("{harm}; to allow it, run: {command}"))
 }
 
 fn removed_while_served(old: Definition<'_>, new: Definition<'_>) -> Option<String> {
@@ -287,7 +310,7 @@ fn removed_while_served(old: Definition<'_>, new: Definition<'_>) -> Option<Stri
 }
 
 fn not_listed(definition: &Value) -> String {
-    format!("{}: its objects were not checked, because you may not list them", Meta::of(definition).name())
+    format!("{}: its objects were not checked, because {NOT_LISTED}", Meta::of(definition).name())
 }
 
 fn too_large(definition: &Value) -> String {

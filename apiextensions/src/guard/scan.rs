@@ -15,6 +15,13 @@ const TURN: Duration = Duration::from_millis(50);
 /// A batch for a webhook then has about 1 MiB at most.
 const BATCHES_PER_PAGE: usize = 8;
 
+/// What a change does to the objects.
+pub(super) struct Judgment {
+    pub(super) impact: Impact,
+    /// The part of it that is refused by default. It stays empty if webhooks are called.
+    pub(super) proven_losses: Impact,
+}
+
 /// Shows each object to `visit`, or `None` if it is unreadable.
 ///
 /// # Errors
@@ -42,8 +49,9 @@ pub(super) async fn judge(
     limit: Duration,
     change: &CrdChange,
     webhooks: Option<&Webhooks>,
-) -> Impact {
+) -> Judgment {
     let mut impact = Impact::default();
+    let mut proven_losses = Impact::default();
     let all = async {
         let mut pages = StoredPages::new(lister);
         while let Some(page) = pages.next_page().await.map_err(unavailable)? {
@@ -51,7 +59,11 @@ pub(super) async fn judge(
                 let mut judged = Vec::new();
                 let mut visit = |stored: Option<Value>| match stored {
                     Some(stored) if webhooks.is_some() => judged.push((stored.clone(), change.effects(&stored))),
-                    Some(stored) => impact.add(&stored, change.effects(&stored)),
+                    Some(stored) => {
+                        let effects = change.effects(&stored);
+                        proven_losses.add(&stored, change.proven_losses(&stored, &effects));
+                        impact.add(&stored, effects);
+                    }
                     None => impact.add_unreadable(),
                 };
                 visit_all(batch, user, &mut visit).await?;
@@ -66,7 +78,7 @@ pub(super) async fn judge(
     if let Err(status) = timeout(limit, all).await.unwrap_or_else(|_| Err(late(limit))) {
         impact.stop(&status.message);
     }
-    impact
+    Judgment { impact, proven_losses }
 }
 
 async fn visit_all(

@@ -7,12 +7,13 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use apimachinery::{
     Str, Value,
     meta::{FieldError, kind_of},
-    schema,
+    schema::{self, Schema, Shape},
 };
 use registry::{features::Features, resource::Resource};
 
 pub(crate) use self::webhook::Webhooks;
 use super::{
+    chosen::chosen_values,
     difference::{Difference, lost_fields},
     validity::{self, ROOT},
 };
@@ -146,6 +147,30 @@ impl CrdChange {
         effects
     }
 
+    /// Returns those of an object's `effects` that destroy what a user has chosen, whichever client writes it next.
+    /// That excludes its status, and values that equal their old defaults.
+    pub(crate) fn proven_losses(&self, stored: &Value, effects: &[Effect]) -> Vec<Effect> {
+        if !effects.iter().any(|effect| effect.kind == EffectKind::Lost) {
+            return effects.iter().filter(|effect| effect.kind == EffectKind::Stranded).cloned().collect();
+        }
+        let version = kind_of(stored).version;
+        let old = self.old.as_ref().and_then(|old| old.read(stored, &version));
+        let Some((old, new)) = old.zip(self.new.read(stored, &version)) else { return Vec::new() };
+        let chosen = chosen_values(&old.versions.rows[&version].schema, &old.read);
+        let mut difference = Difference::default();
+        difference.add(&chosen, &old.read, &new.read);
+        if new.reaches(&self.new.storage) {
+            difference.add(&chosen, &old.rewritten, &new.rewritten);
+        }
+        difference.lost.into_iter().map(|field| Effect::new(EffectKind::Lost, &version, field)).collect()
+    }
+
+    /// Returns the longest start of a field's path that the old schemas declare. The rest is an object's own text.
+    pub(crate) fn declared_part<'a>(&self, field: &'a str) -> &'a str {
+        let rows = self.old.iter().flat_map(|old| old.rows.values());
+        &field[..rows.map(|row| declared_length(&row.schema, field)).max().unwrap_or(0)]
+    }
+
     /// Adds what the clients of each changed version would erase or be refused.
     fn in_served_versions(&self, stored: &Value, old: &Reading<'_>, new: &Reading<'_>, effects: &mut Vec<Effect>) {
         let mut versions: Vec<&Str> = self.changed.iter().take(MAX_VERSIONS).collect();
@@ -251,6 +276,21 @@ fn conformed(row: &Resource, mut object: Value) -> Value {
         object.set(&["metadata"], metadata);
     }
     object
+}
+
+/// Returns how many bytes of a path in the form of [`Effect::field`] a schema declares.
+fn declared_length(schema: &Schema, path: &str) -> usize {
+    let (length, inner) = match &schema.shape {
+        Shape::List(items) if path.starts_with("[*]") => ("[*]".len(), &**items),
+        Shape::Object(object) => {
+            let rest = path.strip_prefix('.').unwrap_or(path);
+            let name = rest.split(['.', '[']).next().unwrap_or_default();
+            let Some(field) = object.field(name) else { return 0 };
+            (path.len() - rest.len() + name.len(), &field.schema)
+        }
+        _ => return 0,
+    };
+    length + declared_length(inner, &path[length..])
 }
 
 /// Returns an error's path in the form of [`Effect::field`].

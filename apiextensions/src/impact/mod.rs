@@ -6,6 +6,7 @@
 
 mod additive;
 mod change;
+mod chosen;
 mod difference;
 mod loss;
 mod omitted;

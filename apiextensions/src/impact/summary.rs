@@ -1,6 +1,9 @@
 //! Counts the effects on many objects, and puts them into words.
 
-use std::{cmp::Reverse, collections::BTreeMap};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+};
 
 use apimachinery::{Str, Value, meta::Meta};
 use generic_server::logging::escaped;
@@ -80,6 +83,42 @@ impl Impact {
     pub fn is_complete(&self) -> bool {
         let skips_versions = self.tallies.keys().any(|(kind, ..)| *kind == EffectKind::TooManyVersions);
         self.stopped.is_none() && self.unreadable == 0 && !skips_versions
+    }
+
+    /// Returns the losses without any count or object's name, for a user who may not list the objects. `shorten` gives
+    /// the part of a field's path that may be shown.
+    pub(crate) fn anonymous_losses(&self, shorten: impl Fn(&str) -> &str) -> Vec<String> {
+        let (mut sentences, mut fields) = (Vec::new(), BTreeSet::new());
+        for (kind, version, field) in self.tallies.keys() {
+            match kind {
+                EffectKind::Stranded => sentences.push(format!("objects {}", predicate(*kind, version, ""))),
+                EffectKind::Lost => drop(fields.insert(shorten(field))),
+                _ => {}
+            }
+        }
+        if !fields.is_empty() {
+            let shown = fields.into_iter().map(|field| if field.is_empty() { "undeclared fields" } else { field });
+            let list = Vec::from_iter(shown).join(", ");
+            sentences.push(format!("objects lose {}", &list[..list.floor_char_boundary(MAX_TEXT)]));
+        }
+        sentences
+    }
+
+    /// Returns what was not checked, likewise.
+    pub(crate) fn anonymous_gaps(&self) -> Vec<String> {
+        let mut sentences = Vec::new();
+        if self.stopped.is_some() {
+            sentences.push("the check stopped before it had read all objects".to_owned());
+        }
+        if self.unreadable > 0 {
+            sentences.push("unreadable objects were not checked".to_owned());
+        }
+        for (kind, version, _) in self.tallies.keys() {
+            if matches!(kind, EffectKind::TooManyVersions | EffectKind::NeedsWebhook) {
+                sentences.push(format!("objects {}", predicate(*kind, version, "")));
+            }
+        }
+        sentences
     }
 
     /// Returns the findings as single lines that begin with `prefix`, the worst first. Together they fit into the

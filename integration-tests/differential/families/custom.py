@@ -4,6 +4,7 @@ import contextlib
 import random
 
 from testbed.client import Json
+from testbed.definitions import UNPROTECTED
 from testbed.protobuf import METADATA, SCHEMA
 
 from .. import schemas, shapes
@@ -52,7 +53,7 @@ def definition(rng: random.Random) -> Json:
     return {
         "apiVersion": "apiextensions.k8s.io/v1",
         "kind": "CustomResourceDefinition",
-        "metadata": {"name": f"things.{GROUP}"},
+        "metadata": {"name": f"things.{GROUP}", "annotations": UNPROTECTED},
         "spec": spec | {"scope": rng.choice(["Namespaced", "Namespaced", "Cluster"])},
     }
 

@@ -91,6 +91,7 @@ fn wait_for(server: &Server, reason: &str) -> Value {
 #[test]
 fn rename_is_warned_of() {
     let mut server = populated(&[]);
+    protect(&server, "false");
     let (dry_run, loss) = (format!("{CRD}?dryRun=All"), "1 of 20 objects lose spec.colour (such as red)");
     assert_eq!(warnings(&server.request("DELETE", &dry_run, None), 200), ["deleting it also deletes 20 objects"]);
     assert_eq!(patch(&server, &dry_run, &crd(&[("v1", "colour"), ("v2", "color")])), [loss]);
@@ -103,7 +104,84 @@ fn rename_is_warned_of() {
 
 #[test]
 fn warnings_can_be_disabled() {
-    assert!(patch(&populated(&["--crd-change-warnings=false"]), CRD, &crd(&[("v1", "color")])).is_empty());
+    let (server, renamed) = (populated(&["--crd-change-warnings=false"]), crd(&[("v1", "color")]));
+    assert_refused(&server.request("PATCH", CRD, Some(&renamed)), "lose spec.colour");
+    protect(&server, "false");
+    assert!(patch(&server, CRD, &renamed).is_empty());
+}
+
+fn check_default_protection(arguments: &[&str]) {
+    let server = populated(arguments);
+    let command = format!("; to allow it, run: kubectl annotate crd ws.a.test {PROTECT}=false --overwrite");
+    let refused = |versions: &[(&str, &str)], why: &str| {
+        let why = format!("the change loses data: {why}{command}");
+        assert_refused(&server.request("PATCH", CRD, Some(&crd(versions))), &why);
+    };
+    refused(&[("v1", "color")], "1 of 20 objects lose spec.colour (such as red)");
+    refused(&[("v1", "colour"), ("v2", "color")], "1 of 20 objects lose spec.colour (such as red)");
+    // Nobody need ever write through this version.
+    assert!(patch(&server, CRD, &crd(&[("v2", "color"), ("v1", "colour")]))[0].contains("when written through v2"));
+    patch(&server, CRD, &crd(&[("v1", "colour"), ("v2", "colour")]));
+    patch(&server, &format!("{CRD}/status"), &json!({"status": {"storedVersions": ["v2"]}}));
+    refused(&[("v2", "colour")], "20 of 20 objects become unreadable without version v1 (such as plain-0)");
+    assert_eq!(server.request("DELETE", CRD, None).status, 200);
+}
+
+#[test]
+fn proven_loss_is_refused() {
+    check_default_protection(&[]);
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn proven_loss_is_refused_on_etcd() {
+    let etcd = Etcd::start();
+    check_default_protection(&[&format!("--etcd-servers={}", etcd.url())]);
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn incomplete_check_passes_without_proof() {
+    let etcd = Etcd::start();
+    let server = populated(&[&format!("--etcd-servers={}", etcd.url())]);
+    etcd.put("/registry/a.test/ws/damaged", b"{");
+    assert_refused(&server.request("PATCH", CRD, Some(&crd(&[("v1", "color")]))), "lose spec.colour");
+    let harmless = crd(&[("v1", "colour"), ("v2", "colour")]);
+    assert_eq!(patch(&server, CRD, &harmless), ["1 of 21 objects were not checked, because they are unreadable"]);
+}
+
+#[test]
+fn default_check_calls_no_webhook() {
+    let server = populated(&[]);
+    let webhook = Webhook::start(&["127.0.0.1"], |_| Answer::Raw(500, String::new()));
+    let config = json!({"url": format!("https://127.0.0.1:{}/", webhook.port()), "caBundle": webhook.bundle()});
+    let change = |versions: &[(&str, &str)]| {
+        let mut new = crd(versions);
+        new["spec"]["conversion"] =
+            json!({"strategy": "Webhook", "webhook": {"conversionReviewVersions": ["v1"], "clientConfig": config}});
+        server.request("PATCH", &format!("{CRD}?dryRun=All"), Some(&new))
+    };
+    assert!(warnings(&change(&[("v1", "colour"), ("v2", "color")]), 200)[0].contains("were not checked in v2"));
+    assert_refused(&change(&[("v1", "color"), ("v2", "color")]), "lose spec.colour");
+    assert_eq!(webhook.calls(), 0);
+}
+
+#[test]
+fn stored_exemption_holds_for_put() {
+    for arguments in [&[][..], &["--protect-custom-resources"]] {
+        let server = populated(arguments);
+        let replace = |field: &str| {
+            let mut new = crd(&[("v1", field)]);
+            let current = server.request("GET", CRD, None).json();
+            new["metadata"]["resourceVersion"] = current["metadata"]["resourceVersion"].clone();
+            server.request("PUT", CRD, Some(&new))
+        };
+        assert_refused(&replace("color"), "lose spec.colour");
+        protect(&server, "false");
+        assert_eq!(replace("color").status, 200);
+        assert_eq!(replace("colour").status, 200);
+        assert_refused(&replace("color"), "lose spec.colour");
+    }
 }
 
 /// Returns a number below `n` that depends only on the seed and the place.
@@ -163,6 +241,9 @@ fn warned_fields_are_those_erased() {
             1 => [("v1", open.clone()), ("v2", schema)],
             _ => [("v2", schema), ("v1", open.clone())],
         };
+        patch(&server, CRD, &json!({"metadata": {"annotations": null}}));
+        let verdict = server.request("PATCH", &format!("{CRD}?dryRun=All"), Some(&with_schemas(&new))).status;
+        protect(&server, "false");
         let (mut warned, mut erased) = (BTreeMap::new(), BTreeMap::new());
         for warning in patch(&server, CRD, &with_schemas(&new)) {
             let count: usize = warning[..1].parse().expect("a count");
@@ -181,6 +262,8 @@ fn warned_fields_are_those_erased() {
             server.request("DELETE", &path, None);
         }
         assert_eq!(warned, erased, "seed {seed}");
+        let is_proven = !erased.is_empty() && draw(seed, "change", 3) < 2;
+        assert_eq!(verdict, if is_proven { 403 } else { 200 }, "seed {seed}");
         losses += erased.len();
     }
     assert!(losses > 20, "{losses}");
@@ -201,6 +284,11 @@ fn details_need_list_permission() {
     let ask =
         |method, body: Option<Value>| server.ask("bob-token", method, &format!("{CRD}?dryRun=All"), body.as_ref());
     let rename = || ask("PATCH", Some(crd(&[("v1", "color")])));
+    assert_refused(&rename(), "the change loses data: objects lose spec.colour; to allow");
+    let many = Vec::from_iter((1..20).rev().map(|n| format!("v{n}")));
+    let many = crd(&Vec::from_iter(many.iter().map(|name| (name.as_str(), "colour"))));
+    assert!(warnings(&ask("PATCH", Some(many)), 200)[0].starts_with("objects were not checked in v3 and later"));
+    protect(&server, "false");
     for reply in [rename(), ask("DELETE", None)] {
         assert_eq!(warnings(&reply, 200), ["its objects were not checked, because you may not list them"]);
     }
@@ -237,7 +325,7 @@ fn annotation_protects_objects() {
 fn removed_protection_is_warned_of() {
     let (server, removal) = (populated(&[]), json!({"metadata": {"annotations": null}}));
     protect(&server, "true");
-    assert!(patch(&server, CRD, &removal)[0].contains("no longer protected"));
+    assert!(patch(&server, CRD, &removal)[0].contains("no longer strictly protected"));
     protect(&server, "false");
     assert!(patch(&server, CRD, &removal).is_empty());
 }
@@ -325,6 +413,7 @@ fn known_traps_are_warned_of() {
 #[ignore = "slow"]
 fn migration_stops_and_resumes() {
     let mut server = populated(&[MIGRATE]);
+    protect(&server, "false");
     patch(&server, CRD, &crd(&[("v1", "colour"), ("v2", "color")]));
     let status = wait_for(&server, "FieldsWouldBeLost");
     assert!(status.to_string().contains("1 of 20 objects lose spec.colour (such as red)"), "{status}");

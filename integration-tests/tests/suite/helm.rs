@@ -1,6 +1,9 @@
 //! A real Helm with a chart that has a CRD, hooks and lookups.
 
-use integration_tests::Server;
+use std::fs;
+
+use integration_tests::{Server, crd};
+use serde_json::json;
 
 /// The chart next to this file.
 const CHART: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/suite/chart");
@@ -69,4 +72,48 @@ fn starter_chart_runs_on_simulated_nodes() {
     // Helm leaves the pod of its test.
     let left = || server.kubectl(&["get", "deployments,replicasets,pods", "-o", "name"]);
     server.in_the_end("the release's pods are gone", || left() == "pod/r-starter-test-connection\n");
+}
+
+#[test]
+#[ignore = "needs kubectl, Helm"]
+fn lossy_rollback_needs_the_printed_command() {
+    let server = Server::start();
+    let chart = server.dir().join("chart");
+    fs::create_dir_all(chart.join("templates")).expect("a directory");
+    fs::write(chart.join("Chart.yaml"), "{apiVersion: v2, name: ws, version: 1.0.0}").expect("written");
+    let definition = |field: &str| {
+        let version = crd::version("v1", true, crd::spec_schema(json!({field: {"type": "string"}})));
+        crd::definition("ws.a.test", "W", "Cluster", &[version]).to_string()
+    };
+    let deploy = |field: &str| {
+        fs::write(chart.join("templates/crd.yaml"), definition(field)).expect("written");
+        helm(&server, &["upgrade", "--install", "r", &chart.to_string_lossy()]);
+    };
+    deploy("unused");
+    deploy("retention");
+    let object =
+        json!({"apiVersion": "a.test/v1", "kind": "W", "metadata": {"name": "w"}, "spec": {"retention": "9d"}});
+    server.made("/apis/a.test/v1/ws", object);
+    let retention = || server.kubectl(&["get", "ws", "w", "-o", "jsonpath={.spec.retention}"]);
+
+    let mut command = String::new();
+    for refused in [
+        server.try_kubectl(&["apply", "-f", "-"], &definition("unused")),
+        server.try_kubectl(&["replace", "-f", "-"], &definition("unused")),
+        server.client_command("helm", &["rollback", "r", "1"]).output().expect("helm starts"),
+    ] {
+        let error = String::from_utf8_lossy(&refused.stderr);
+        assert!(!refused.status.success() && error.contains("lose spec.retention"), "{error}");
+        error.trim_end().rsplit_once("run: kubectl ").expect("a command").1.clone_into(&mut command);
+    }
+    assert_eq!(retention(), "9d");
+    server.kubectl(&Vec::from_iter(command.split(' ')));
+    helm(&server, &["rollback", "r", "1"]);
+    assert_eq!(retention(), "");
+
+    server.kubectl(&["annotate", "crd", "ws.a.test", "kube-apiserver/protect-objects-"]);
+    deploy("retention");
+    assert_eq!(retention(), "9d");
+    helm(&server, &["uninstall", "r"]);
+    assert!(!server.try_kubectl(&["get", "crd", "ws.a.test"], "").status.success());
 }

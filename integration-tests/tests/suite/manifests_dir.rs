@@ -207,16 +207,17 @@ fn start_and_restore_apply_again() {
 
 #[test]
 fn lossy_crd_is_reported() {
-    for is_protected in [false, true] {
-        let mut server = prepare(&[&format!("--protect-custom-resources={is_protected}")]);
+    for (colour, is_refused) in [("blue", false), ("red", true)] {
+        let mut server = prepare(&[]);
         write(&server, "a.yaml", WIDGETS_CRD);
         server.run();
-        let widget = json!({"apiVersion": "example.com/v1", "kind": "Widget", "metadata": {"name": "a"}, "spec": {}});
+        let widget = json!({"apiVersion": "example.com/v1", "kind": "Widget", "metadata": {"name": "a"},
+            "spec": {"colour": colour}});
         server.made("/apis/example.com/v1/namespaces/default/widgets", widget);
         server.terminate();
         write(&server, "a.yaml", &WIDGETS_CRD.replace("colour", "color"));
         server.run();
-        assert_eq!(problems(&server).contains("spec.colour"), is_protected);
+        assert_eq!(problems(&server).contains("spec.colour"), is_refused);
         server.terminate();
         assert!(server.log().contains("lose spec.colour"), "{}", server.log());
     }

@@ -4,6 +4,7 @@ import copy
 import random
 
 from testbed.client import Json
+from testbed.definitions import UNPROTECTED
 
 from ...conversion import CONVERTERS
 from ...edits import NOTHING, at
@@ -90,7 +91,7 @@ def draw(rng: random.Random) -> Json:
         "conversion": _conversion(rng, listed),
     }
     identity = {"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition"}
-    return identity | {"metadata": {"name": f"things.{GROUP}"}, "spec": spec}
+    return identity | {"metadata": {"name": f"things.{GROUP}", "annotations": UNPROTECTED}, "spec": spec}
 
 
 def changed(rng: random.Random, crd: Json) -> Json:

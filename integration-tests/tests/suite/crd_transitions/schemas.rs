@@ -12,7 +12,8 @@ fn redefine(server: &Server, properties: Value) {
     (all["spec"]["properties"], all["status"]) = (properties, json!({"type": "string"}));
     versions[0]["subresources"] = json!({"status": {}});
     versions[0]["additionalPrinterColumns"] = json!([{"name": "Color", "type": "string", "jsonPath": ".spec.color"}]);
-    patch(server, &format!("{CRDS}/widgets.a.test"), json!({"spec": {"versions": versions}}));
+    let change = json!({"metadata": crd::unprotected(), "spec": {"versions": versions}});
+    patch(server, &format!("{CRDS}/widgets.a.test"), change);
 }
 
 /// Watches the widgets' changes after an object's.

@@ -86,6 +86,7 @@ fn preserved_fields_survive_every_write() {
 
     let definition = format!("{CRDS}/widgets.oldest.test");
     let versions = &crd("oldest.test")["spec"]["versions"];
+    patch(&server, &definition, json!({"metadata": crd::unprotected()}));
     patch(&server, &definition, json!({"spec": {"preserveUnknownFields": false, "versions": versions}}));
     assert_eq!(server.request("GET", "/apis/oldest.test/v1/widgets/new", None).json()["spec"], json!({"size": 1}));
     assert!(!server.request("GET", &definition, None).text().contains("NonStructuralSchema"));

@@ -65,7 +65,11 @@ fn fill(server: &Server) {
     define(server, "widgets", "Widget");
     server.made(MAPS, owned("of-widget", &make(server, "widgets", "Widget")));
     let sized = versions(json!({"size": {"type": "integer", "default": 3}}));
-    patch(server, &format!("{CRDS}/widgets.x.io"), json!({"spec": {"versions": sized}}));
+    patch(
+        server,
+        &format!("{CRDS}/widgets.x.io"),
+        json!({"metadata": crd::unprotected(), "spec": {"versions": sized}}),
+    );
 
     // The one that has the name comes later in key order.
     define(server, "winners", "Same");
