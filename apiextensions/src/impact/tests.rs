@@ -72,6 +72,45 @@ fn changes_in_one_version() {
 }
 
 #[test]
+fn only_chosen_values_are_proven_losses() {
+    let one = "a: {type: integer, default: 1}";
+    let part = |default: &str| format!("p: {{type: object, {default} properties: {{{one}, {B}}}}}");
+    let list = |item: &str| format!("l: {{type: array, items: {{type: object, properties: {{{item}}}}}}}");
+    let open = "p: {type: object, x-kubernetes-preserve-unknown-fields: true}";
+    for (old, new, spec, lost, declared) in [
+        (A, B, "a: 0", "spec.a", "spec.a"),
+        (one, B, "a: 1", "", ""),
+        (one, B, "a: 2", "spec.a", "spec.a"),
+        ("a: {type: integer, nullable: true}", B, "a: null", "", ""),
+        ("a: {type: integer, nullable: true, default: 1}", B, "a: null", "spec.a", "spec.a"),
+        (&part("default: {},"), B, "p: {a: 1, hidden: 1}", "", ""),
+        (&part("default: {},"), B, "p: {a: 2}", "spec.p", "spec.p"),
+        (&part("default: {b: 2},"), "p: {type: object}", "p: {a: 1, b: 2}", "", ""),
+        (&part("default: {b: 2},"), "p: {type: object}", "p: {a: 1, b: 3}", "spec.p.b", "spec.p.b"),
+        (&part(""), B, "p: {}", "spec.p", "spec.p"),
+        (&list(one), &list(B), "l: [{a: 1}, {}]", "", ""),
+        (&list(one), &list(B), "l: [{a: 1}, {a: 2}]", "spec.l[*].a", "spec.l[*].a"),
+        (open, "p: {type: object}", "p: {status: 1}", "spec.p.status", "spec.p"),
+    ] {
+        let stored = parse(&format!("{{apiVersion: a.test/v1, kind: W, spec: {{{spec}}}, status: {{a: 1}}}}"));
+        let mut old = crd(&[old]);
+        let version = &mut old.at_mut(&["spec", "versions"]).as_array_mut().expect("versions")[0];
+        version.set(&["schema", "openAPIV3Schema", "properties", "status"], parse(&open[3..]));
+        // The field goes from the object's own version, or the new storage version lacks it.
+        let mut moved = crd(&[new, new]);
+        let mut kept = old.at(&["spec", "versions"]).and_then(Value::as_array).expect("versions")[0].clone();
+        kept.set(&["storage"], false);
+        moved.at_mut(&["spec", "versions"]).as_array_mut().expect("versions")[0] = kept;
+        for new in [crd(&[new]), moved] {
+            let change = CrdChange::between(&old, &new, &Features::default()).expect("a change");
+            let losses = change.proven_losses(&stored, &change.effects(&stored));
+            let fields = Vec::from_iter(losses.iter().map(|loss| loss.field.as_str())).join(" ");
+            assert_eq!((fields.as_str(), change.declared_part(&fields)), (lost, declared), "{spec}");
+        }
+    }
+}
+
+#[test]
 fn changes_between_versions() {
     check(&crd(&[A]), &crd(&[A, A]), ("v1", "a: 1"), "");
     check(&crd(&[A]), &crd(&[A, B]), ("v1", "a: 1"), "lose spec.a");
