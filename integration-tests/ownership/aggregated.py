@@ -24,7 +24,6 @@ CONTROLLERS = """
 DISCOVERY = 35
 # By state and probe: our outcome, and the reason.
 ACCEPTED: dict[tuple[str, str], tuple[object, str]] = {
-    ("dead", "orphan"): (("stays", "dependent stays"), "ours waits five minutes for dependents that it cannot see"),
     ("dead", "quota"): ({"secrets": "1"}, "the stock one counts the boxes of a new quota in its outdated cache"),
 }
 SIGNING = ["--cluster-signing-cert-file=tls.crt", "--cluster-signing-key-file=tls.key"]

@@ -3,6 +3,7 @@
 use integration_tests::{Answer, Server, Webhook};
 use serde_json::{Value, json};
 
+const ROLES: &str = "/apis/rbac.authorization.k8s.io/v1/clusterroles";
 const DEFAULT: &str = "/api/v1/namespaces/default";
 const API_SERVICES: &str = "/apis/apiregistration.k8s.io/v1/apiservices";
 const PASSWORD: &str = "hunter2";
@@ -44,7 +45,6 @@ fn create_service(server: &Server) {
 
 #[test]
 fn owner_events_hide_dependents() {
-    const ROLES: &str = "/apis/rbac.authorization.k8s.io/v1/clusterroles";
     const SECRETS: &str = "/api/v1/namespaces/kube-system/secrets";
     let server = with_controllers();
     let role = server.made(ROLES, json!({"metadata": {"name": "owner"}}));
@@ -72,10 +72,16 @@ fn owner_events_hide_dependents() {
 #[test]
 fn collector_events_hide_failed_reads() {
     let server = with_controllers();
-    let backend = Webhook::serve(&["vault.kube-system.svc"], |path, _| {
+    let owner = server.made(ROLES, json!({"metadata": {"name": "owner"}}));
+    let backend = Webhook::serve(&["vault.kube-system.svc"], move |path, _| {
         if path == "/apis/shop.test/v1" {
             Answer::Json(json!({"kind": "APIResourceList", "groupVersion": "shop.test/v1", "resources": [
-                {"name": "carts", "kind": "Cart", "namespaced": false, "verbs": ["get", "list", "watch", "delete"]}]}))
+                {"name": "carts", "kind": "Cart", "namespaced": false, "verbs": ["get", "list", "watch", "delete"]},
+                {"name": "bags", "kind": "Bag", "namespaced": false, "verbs": ["get", "list", "watch", "delete"]}]}))
+        } else if path.split('?').next() == Some("/apis/shop.test/v1/bags") {
+            let mut bag = owned_by(&owner, "b");
+            bag["metadata"]["uid"] = json!("2");
+            Answer::Json(json!({"apiVersion": "shop.test/v1", "kind": "BagList", "metadata": {}, "items": [bag]}))
         } else {
             let status = json!({"apiVersion": "v1", "kind": "Status", "status": "Failure", "code": 500,
                 "message": PASSWORD});
@@ -88,7 +94,7 @@ fn collector_events_hide_failed_reads() {
     let cart = json!({"apiVersion": "shop.test/v1", "kind": "Cart", "metadata": {"name": "a", "uid": "1"}});
     server.made(&format!("{DEFAULT}/configmaps"), owned_by(&cart, "a"));
     read_with(&server, &format!("{DEFAULT}/events"), "OwnerRefUnreachable");
-    delete(&server, &format!("{DEFAULT}/configmaps/a"), "Orphan");
+    delete(&server, &format!("{ROLES}/owner"), "Orphan");
     let events = read_with(&server, &format!("{DEFAULT}/events"), "DependentsUnknown");
     assert!(!events.contains(PASSWORD) && !service.contains(PASSWORD), "{events} {service}");
 }

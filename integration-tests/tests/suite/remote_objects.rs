@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 const BOXES: &str = "/apis/boxes.test/v1/namespaces/default/boxes";
-const SERVICE: &str = "/apis/apiregistration.k8s.io/v1/apiservices/v1.boxes.test";
+const LEFTOVER: &str = "OwnerDeletionNotSeen";
 
 /// Starts a server with its controllers, and an aggregated server behind it.
 fn servers() -> (Server, Aggregated) {
@@ -67,6 +67,23 @@ fn told(server: &Server, name: &str, reason: &str) -> String {
     found().expect("it was there")["message"].as_str().expect("a text").to_owned()
 }
 
+/// Waits until the collector's graph has the present boxes, by adding a leftover after them.
+fn wait_for_graph(server: &Server) {
+    let absent = json!({"kind": "Secret", "apiVersion": "v1", "metadata": {"name": "absent", "uid": "u"}});
+    let name = format!(
+        "zz-{}",
+        server.request("GET", BOXES, None).json()["metadata"]["resourceVersion"].as_str().expect("a version")
+    );
+    server.made(BOXES, object(&name, &[&absent]));
+    told(server, &name, LEFTOVER);
+    delete(server, &format!("{BOXES}/{name}"), "Background");
+}
+
+fn references(server: &Server, name: &str) -> Vec<Value> {
+    let found = server.request("GET", &format!("{BOXES}/{name}"), None).json();
+    found["metadata"]["ownerReferences"].as_array().into_iter().flatten().map(|owner| owner["name"].clone()).collect()
+}
+
 #[test]
 fn objects_of_other_servers_own_and_are_owned() {
     let (server, other) = servers();
@@ -74,6 +91,7 @@ fn objects_of_other_servers_own_and_are_owned() {
 
     let owner = map(&server, "background", &[]);
     server.made(BOXES, object("of-map", &[&owner]));
+    wait_for_graph(&server);
     delete(&server, &path("background"), "Background");
     is_gone(&server, &format!("{BOXES}/of-map"));
 
@@ -131,6 +149,7 @@ fn while_a_server_is_down_all_that_may_be_its_concern_stays_and_tells() {
     let owner = map(&server, "orphaned", &[]);
     server.made(BOXES, object("orphan", &[&owner]));
     let box_owner = server.made(BOXES, object("owner", &[]));
+    wait_for_graph(&server);
     other.set_down(true);
 
     map(&server, "of-box", &[&box_owner]);
@@ -138,7 +157,7 @@ fn while_a_server_is_down_all_that_may_be_its_concern_stays_and_tells() {
     assert!(message.starts_with("ownerRef [boxes.test/v1/Box, namespace: default, name: owner"), "{message}");
     delete(&server, &format!("{MAPS}/orphaned"), "Orphan");
     let message = told(&server, "orphaned", "DependentsUnknown");
-    assert!(message.starts_with("dependents in other API servers are not known, they are waited for: "), "{message}");
+    assert!(message.starts_with("a dependent cannot be orphaned, it is waited for: "), "{message}");
     assert_eq!(server.request("DELETE", "/api/v1/namespaces/doomed", None).status, 200);
     let condition = |kind: &str| {
         let namespace = server.request("GET", "/api/v1/namespaces/doomed", None).json();
@@ -165,19 +184,6 @@ fn while_a_server_is_down_all_that_may_be_its_concern_stays_and_tells() {
     assert_eq!(code(&server, &format!("{MAPS}/of-box")), 200);
 }
 
-/// Waits until the APIService is unavailable, and sets the time since which it has been.
-fn set_down_since(server: &Server, time: &str) {
-    server.in_the_end("the outage is dated", || {
-        let mut service = server.request("GET", SERVICE, None).json();
-        if service["status"]["conditions"][0]["status"] != "False" {
-            server.request("GET", BOXES, None); // a failure brings the next check forward
-            return false;
-        }
-        service["status"]["conditions"][0]["lastTransitionTime"] = json!(time);
-        server.request("PUT", &format!("{SERVICE}/status"), Some(&service)).status == 200
-    });
-}
-
 #[test]
 fn server_that_never_answered_holds_no_owner() {
     let mut server = Server::prepare();
@@ -186,62 +192,79 @@ fn server_that_never_answered_holds_no_owner() {
     let spec = json!({"group": "boxes.test", "version": "v1", "groupPriorityMinimum": 100, "versionPriority": 10,
         "insecureSkipTLSVerify": true, "service": {"namespace": "default", "name": "absent"}});
     let service = json!({"metadata": {"name": "v1.boxes.test"}, "spec": spec});
-    let service = server.made("/apis/apiregistration.k8s.io/v1/apiservices", service);
-    set_down_since(&server, service["metadata"]["creationTimestamp"].as_str().expect("a time"));
-    for name in ["first", "after-restart"] {
-        let (owner, dependent) = (map(&server, name, &[]), format!("of-{name}"));
-        map(&server, &dependent, &[&owner]);
-        delete(&server, &format!("{MAPS}/{name}"), "Orphan");
-        is_gone(&server, &format!("{MAPS}/{name}"));
-        assert!(told(&server, name, "DependentsNotChecked").ends_with(": v1.boxes.test"));
-        let dependent = server.request("GET", &format!("{MAPS}/{dependent}"), None);
-        assert!(dependent.status == 200 && dependent.json()["metadata"]["ownerReferences"].is_null());
-        server.kill();
-        server.run();
-    }
+    server.made("/apis/apiregistration.k8s.io/v1/apiservices", service);
+    let owner = map(&server, "owner", &[]);
+    map(&server, "dependent", &[&owner]);
+    delete(&server, &format!("{MAPS}/owner"), "Orphan");
+    is_gone(&server, &format!("{MAPS}/owner"));
+    let dependent = server.request("GET", &format!("{MAPS}/dependent"), None);
+    assert!(dependent.status == 200 && dependent.json()["metadata"]["ownerReferences"].is_null());
 }
 
+/// A server that was restored from an older backup sees the same.
 #[test]
-fn long_outage_holds_only_known_dependents() {
+fn unknown_owner_costs_nothing() {
     let (server, other) = servers();
-    let owners = ["free", "held"].map(|name| map(&server, name, &[]));
-    // The reference to the absent owner goes once the collector knows the box.
-    let absent = json!({"kind": "Secret", "apiVersion": "v1", "metadata": {"name": "absent", "uid": "u"}});
-    server.made(BOXES, object("known", &[&owners[1], &absent]));
-    let references =
-        || server.request("GET", &format!("{BOXES}/known"), None).json()["metadata"]["ownerReferences"].take();
-    server.in_the_end("the box is known", || references().as_array().map(Vec::len) == Some(1));
-    other.set_down(true);
-    set_down_since(&server, "2020-01-01T00:00:00Z");
-
-    delete(&server, &format!("{MAPS}/free"), "Orphan");
-    is_gone(&server, &format!("{MAPS}/free"));
-    assert!(told(&server, "free", "DependentsNotChecked").ends_with(": v1.boxes.test"));
-    delete(&server, &format!("{MAPS}/held"), "Orphan");
-    assert!(told(&server, "held", "DependentsUnknown").contains("v1.boxes.test"));
-    assert_eq!(code(&server, &format!("{MAPS}/held")), 200);
-
-    other.set_down(false);
-    is_gone(&server, &format!("{MAPS}/held"));
-    assert_eq!((other.names(), references()), (vec!["known".to_owned()], Value::Null));
+    let newer = json!({"kind": "ConfigMap", "apiVersion": "v1", "metadata": {"name": "newer", "uid": "n"}});
+    let [older, doomed, waiting] = ["older", "doomed", "waiting"].map(|name| map(&server, name, &[]));
+    server.made(BOXES, object("alone", &[&newer]));
+    server.made(BOXES, object("shared", &[&older, &doomed, &newer]));
+    server.made(BOXES, object("waited-for", &[&waiting, &newer]));
+    assert!(told(&server, "alone", LEFTOVER).contains("name: newer, uid: n] does not exist"));
+    wait_for_graph(&server);
+    delete(&server, &format!("{MAPS}/doomed"), "Background");
+    server.in_the_end("only the deleted owner goes", || references(&server, "shared") == ["older", "newer"]);
+    delete(&server, &format!("{MAPS}/waiting"), "Foreground");
+    is_gone(&server, &format!("{MAPS}/waiting"));
+    assert_eq!(other.names(), ["alone", "shared"]);
 }
 
 #[test]
-fn recent_outage_holds_orphaning_after_restart() {
-    let (mut server, other) = servers();
+fn outage_delays_collection() {
+    let (server, other) = servers();
+    let owners = ["free", "owner"].map(|name| map(&server, name, &[]));
+    server.made(BOXES, object("known", &[&owners[1]]));
+    wait_for_graph(&server);
     other.set_down(true);
-    set_down_since(&server, "2999-01-01T00:00:00Z");
+    for (name, propagation) in [("free", "Orphan"), ("owner", "Background")] {
+        delete(&server, &format!("{MAPS}/{name}"), propagation);
+        is_gone(&server, &format!("{MAPS}/{name}"));
+    }
+    other.set_down(false);
+    server.in_the_end("the box is collected", || other.names().is_empty());
+}
+
+#[test]
+fn only_foreground_collects_unknown_dependents() {
+    let (mut server, other) = servers();
+    let deletions =
+        [("background", "Background"), ("foreground", "Foreground"), ("held", "Orphan"), ("orphan", "Orphan")];
+    for (name, _) in deletions {
+        server.made(BOXES, object(name, &[&map(&server, name, &[])]));
+    }
+    let held = format!("{MAPS}/held");
+    let hold = |server: &Server, finalizers: Value| {
+        assert_eq!(server.request("PATCH", &held, Some(&json!({"metadata": {"finalizers": finalizers}}))).status, 200);
+    };
+    hold(&server, json!(["a.test/hold"]));
+    other.set_down(true);
     server.kill();
     server.run();
-    for (name, propagation) in [("orphaning", "Orphan"), ("waiting", "Foreground")] {
-        map(&server, name, &[]);
-        delete(&server, &format!("{MAPS}/{name}"), propagation);
+    for (name, propagation) in deletions {
+        let path = format!("{MAPS}/{name}");
+        delete(&server, &path, propagation);
+        let finalizers = || server.request("GET", &path, None).json()["metadata"]["finalizers"].take();
+        server.in_the_end("it is released", || finalizers().is_null() || finalizers() == json!(["a.test/hold"]));
     }
-    is_gone(&server, &format!("{MAPS}/waiting"));
-    assert!(told(&server, "orphaning", "DependentsUnknown").contains("the APIService v1.boxes.test is failing"));
-    assert_eq!(code(&server, &format!("{MAPS}/orphaning")), 200);
-    set_down_since(&server, "2020-01-01T00:00:00Z");
-    is_gone(&server, &format!("{MAPS}/orphaning"));
+    other.set_down(false);
+    server.in_the_end("its objects are served", || code(&server, BOXES) == 200);
+    is_gone(&server, &format!("{BOXES}/foreground"));
+    wait_for_graph(&server);
+    hold(&server, Value::Null);
+    for name in ["background", "held", "orphan"] {
+        told(&server, name, LEFTOVER);
+    }
+    assert_eq!(other.names(), ["background", "held", "orphan"]);
 }
 
 #[test]

@@ -12,11 +12,11 @@ use futures_util::{StreamExt, stream};
 use super::{
     Queues,
     facts::{FOREGROUND, ORPHAN, Reference},
-    graph::{Node, Place},
+    graph::{Kind, Node, Place},
     live::Live,
     monitors::Monitors,
     owners::{Owner, Owners, Unresolved},
-    remotes::{Outage, Remotes},
+    remotes::Remotes,
     source::Source,
     warnings::{Warnings, shown},
 };
@@ -50,8 +50,6 @@ pub(super) struct Collector {
     queues: Queues,
     owners: Owners,
     warnings: Arc<Warnings>,
-    /// For an owner's last event. It has a rate limit of its own, since a long wait uses up that of `warnings`.
-    last_warnings: Warnings,
 }
 
 /// An object's owners, classified by state.
@@ -60,6 +58,8 @@ struct Classes<'a> {
     solid: Vec<&'a Reference>,
     absent: Vec<&'a Reference>,
     waiting: Vec<&'a Reference>,
+    /// The absent owners of an aggregated object whose deletion was not seen while it was in the graph.
+    unseen: Vec<&'a Reference>,
 }
 
 /// Names a dependent if it shares its owner's namespace. The events of a cluster-scoped owner are in `default`.
@@ -85,10 +85,9 @@ impl Collector {
         remotes: Arc<Remotes>,
         queues: Queues,
     ) -> Self {
-        let recorder = || Warnings::new(shared.events("garbage-collector-controller"));
-        let warnings = Arc::new(recorder());
+        let warnings = Arc::new(Warnings::new(shared.events("garbage-collector-controller")));
         let owners = Owners::new(shared, warnings.clone());
-        Collector { client: shared.client(), monitors, remotes, queues, owners, warnings, last_warnings: recorder() }
+        Collector { client: shared.client(), monitors, remotes, queues, owners, warnings }
     }
 
     /// Processes an object. If it cannot be deleted, emits a warning on the owners waiting for it.
@@ -147,11 +146,21 @@ impl Collector {
         for owner in classes.solid.iter().filter(|owner| !self.remotes.is_watched(owner)) {
             self.queues.delete.add_after(owner.uid.clone(), FIRST_POLL);
         }
+        if let Some(owner) = classes.unseen.first().filter(|_| classes.solid.is_empty() && classes.waiting.is_empty()) {
+            let owner = shown(owner, &node.place.namespace);
+            let message = format!(
+                "ownerRef {owner} does not exist, but its deletion was not seen: the object stays; delete it if it is \
+                 no longer needed"
+            );
+            self.warnings.about(&node.place, uid, "OwnerDeletionNotSeen", &message).await;
+            return Ok(Outcome::Done);
+        }
         if !classes.solid.is_empty() {
             if classes.absent.is_empty() && classes.waiting.is_empty() {
                 return Ok(Outcome::Done);
             }
-            let kept: HashSet<&str> = classes.solid.iter().map(|reference| reference.uid.as_str()).collect();
+            let kept: HashSet<&str> =
+                classes.solid.iter().chain(&classes.unseen).map(|reference| reference.uid.as_str()).collect();
             let keep = |reference: &Value| kept.contains(reference.str_at(&["uid"]).unwrap_or_default());
             return self.keep_owners(&node.place, &latest.decode()?, keep).await;
         }
@@ -177,7 +186,8 @@ impl Collector {
         });
         let Some((place, dependent, reference)) = dependent else { return Ok(Outcome::Done) };
         let Some(live) = self.read(&place, &dependent).await? else { return Ok(Outcome::After(POLL_INTERVAL)) };
-        if let Ok(Owner::Solid) | Err(Unresolved::Failed(_)) = self.owners.find(&reference, &place, &live).await {
+        if let Ok(Owner::Solid { .. }) | Err(Unresolved::Failed(_)) = self.owners.find(&reference, &place, &live).await
+        {
             return Ok(Outcome::After(POLL_INTERVAL));
         }
         self.gone(uid);
@@ -201,9 +211,16 @@ impl Collector {
             if let Err(why) = &found {
                 self.tell_unresolved(reference, place, uid, why).await;
             }
-            match found? {
+            let found = found?;
+            if matches!(found, Owner::Solid { is_terminating: false } | Owner::Waiting) {
+                self.monitors.graph().bind(uid, &reference.uid);
+            }
+            match found {
+                Owner::Absent if place.kind.is_aggregated() && !self.monitors.graph().is_bound(uid, &reference.uid) => {
+                    classes.unseen.push(reference);
+                }
                 Owner::Absent => classes.absent.push(reference),
-                Owner::Solid => classes.solid.push(reference),
+                Owner::Solid { .. } => classes.solid.push(reference),
                 Owner::Waiting => classes.waiting.push(reference),
             }
         }
@@ -398,31 +415,15 @@ impl Collector {
         if let Some(later) = self.catch_up(&node.place, uid).await {
             return Ok(later); // an unseen object may be a dependent, and would be deleted
         }
-        let summary = "dependents in other API servers are not known, they are waited for";
-        let outages = match self.remotes.catch_up().await {
-            Ok(outages) => outages,
-            Err(status) => return Ok(self.wait(&node.place, uid, summary, &status.message).await),
-        };
-        if let Some(Outage { service, error, .. }) = outages.iter().find(|outage| !outage.is_given_up) {
-            let summary = format!("{summary}: the APIService {service} is failing");
-            return Ok(self.wait(&node.place, uid, &summary, error).await);
-        }
-        let services = outages.iter().map(|outage| outage.service.as_str()).collect::<Vec<_>>().join(", ");
+        self.remotes.catch_up().await;
         match self.release_dependents(uid).await {
             Ok(Outcome::Done) => {}
-            // The queue's backoff would outlast the outage by minutes.
-            Err(status) if !outages.is_empty() => {
-                let summary = format!("a dependent cannot be orphaned while these APIServices are failing: {services}");
-                return Ok(self.wait(&node.place, uid, &summary, &status.message).await);
+            // The queue's backoff would outlast an outage by minutes.
+            Err(status) if self.monitors.graph().dependents(uid).any(|(_, node)| node.place.kind.is_aggregated()) => {
+                let summary = "a dependent cannot be orphaned, it is waited for";
+                return Ok(self.wait(&node.place, uid, summary, &status.message).await);
             }
             unfinished => return unfinished,
-        }
-        if !outages.is_empty() {
-            let message = format!(
-                "dependents were not looked for in APIServices that have never been available, or have been failing \
-                 for five minutes: {services}"
-            );
-            self.last_warnings.about(&node.place, uid, "DependentsNotChecked", &message).await;
         }
         self.remove_finalizer(&node.place, uid, ORPHAN).await
     }

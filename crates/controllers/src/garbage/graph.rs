@@ -1,17 +1,23 @@
 //! The ownership graph: a pure state machine that receives object updates and returns the objects to check. It stores
 //! only objects that have owners or wait for dependents, so most objects cost nothing.
 
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
 
 use apimachinery::{Str, meta::GrRef};
 
 use super::facts::{Facts, Reference};
 use crate::kinds::names_kind;
 
+/// The most owners that are remembered to have waited in the foreground.
+const MAX_WAITED: usize = 10_000;
+
 /// The kind of an object in the graph.
 pub(super) trait Kind {
     /// Returns the group and resource.
     fn name(&self) -> GrRef<'_>;
+
+    /// Returns whether an aggregated server keeps its objects.
+    fn is_aggregated(&self) -> bool;
 }
 
 /// The location of an object.
@@ -50,6 +56,28 @@ pub(super) struct Graph<K> {
     plurals: Counts,
     /// The kinds that owner references name, likewise.
     owner_kinds: Counts,
+    waited: Waited,
+}
+
+/// The latest owners that have waited in the foreground. Their aggregated dependents may come into the graph only after
+/// their release, since no owner waits for a server that is down.
+#[derive(Default)]
+struct Waited {
+    uids: HashSet<Str>,
+    oldest_first: VecDeque<Str>,
+}
+
+impl Waited {
+    fn add(&mut self, uid: &Str) {
+        if self.uids.insert(uid.clone()) {
+            self.oldest_first.push_back(uid.clone());
+        }
+        if self.oldest_first.len() > MAX_WAITED
+            && let Some(oldest) = self.oldest_first.pop_front()
+        {
+            self.uids.remove(&oldest);
+        }
+    }
 }
 
 /// How often each name occurs.
@@ -79,6 +107,8 @@ struct Dependents {
     uids: BTreeSet<Str>,
     /// Number of dependents that block the owner's deletion.
     blocking: usize,
+    /// The aggregated ones that have come into the graph since the owner was last seen undeleted.
+    latecomers: BTreeSet<Str>,
 }
 
 impl<K> Default for Graph<K> {
@@ -89,6 +119,7 @@ impl<K> Default for Graph<K> {
             acyclic: HashSet::new(),
             plurals: Counts::default(),
             owner_kinds: Counts::default(),
+            waited: Waited::default(),
         }
     }
 }
@@ -114,6 +145,27 @@ impl<K: Kind> Graph<K> {
     /// Returns the dependents that block an object's deletion.
     pub(super) fn blocking<'a>(&'a self, uid: &'a str) -> impl Iterator<Item = (&'a Str, &'a Node<K>)> + use<'a, K> {
         self.dependents(uid).filter(move |(_, node)| node.facts.owners.iter().any(|o| o.uid == uid && o.blocks))
+    }
+
+    /// Returns whether an owner's absence may cost a dependent its reference or its life. For an aggregated dependent,
+    /// the owner must have been seen undeleted while it was in the graph, or have waited in the foreground.
+    pub(super) fn is_bound(&self, dependent: &str, owner: &str) -> bool {
+        let is_early = |all: &Dependents| all.uids.contains(dependent) && !all.latecomers.contains(dependent);
+        self.dependents.get(owner).is_some_and(is_early)
+    }
+
+    /// Binds an owner's present dependents. As far as the graph has been told, the owner was undeleted until now.
+    pub(super) fn bind_all(&mut self, owner: &str) {
+        if let Some(dependents) = self.dependents.get_mut(owner) {
+            dependents.latecomers.clear();
+        }
+    }
+
+    /// Binds a dependent whose owner has been read, and found undeleted or waiting in the foreground.
+    pub(super) fn bind(&mut self, dependent: &str, owner: &str) {
+        if let Some(dependents) = self.dependents.get_mut(owner) {
+            dependents.latecomers.remove(dependent);
+        }
     }
 
     /// Returns whether an object blocks its own deletion, directly or through owners that all wait for dependents.
@@ -176,7 +228,23 @@ impl<K: Kind> Graph<K> {
         let before = self.take(&uid);
         let (old_orphans, old_waits) = before.as_ref().map_or((false, false), |n| (n.facts.orphans(), n.facts.waits()));
         let old_owners = before.map(|node| node.facts.owners).unwrap_or_default();
+        let mut late_for: Vec<&Str> = Vec::new();
+        if place.kind.is_aggregated() {
+            let is_new = |owner: &&Str| self.dependents.get(*owner).is_none_or(|all| !all.uids.contains(&uid));
+            late_for.extend(facts.owners.iter().map(|owner| &owner.uid).filter(is_new));
+        }
         self.change_owners(&uid, &old_owners, &facts.owners, work);
+        for owner in late_for.into_iter().filter(|owner| !self.waited.uids.contains(*owner)) {
+            self.dependents.entry(owner.clone()).or_default().latecomers.insert(uid.clone());
+        }
+        if facts.orphans() {
+            self.waited.uids.remove(&uid);
+        } else if facts.waits() {
+            self.waited.add(&uid);
+        }
+        if !facts.deleting || facts.waits() {
+            self.bind_all(&uid);
+        }
         if facts.waits() && (!old_waits || old_owners != facts.owners) {
             self.doubt(&uid);
         } else if old_waits && !facts.waits() {
@@ -216,6 +284,7 @@ impl<K: Kind> Graph<K> {
             let Some(dependents) = self.dependents.get_mut(*owner) else { continue };
             if blocks.is_none() {
                 dependents.uids.remove(uid);
+                dependents.latecomers.remove(uid);
             }
             let unblocks = *blocked && blocks != Some(&true);
             dependents.blocking -= usize::from(unblocks);
@@ -293,6 +362,10 @@ mod tests {
         fn name(&self) -> GrRef<'_> {
             GrRef::new("", self)
         }
+
+        fn is_aggregated(&self) -> bool {
+            *self == "boxes"
+        }
     }
 
     fn owner(uid: &str, blocks: bool) -> Reference {
@@ -308,7 +381,8 @@ mod tests {
                 orphan: finalizer == "orphan",
                 foreground: finalizer == "foreground",
             };
-            let place = Place { kind: "maps", namespace: "ns".into(), name: uid.into() };
+            let kind = if uid.starts_with("box") { "boxes" } else { "maps" };
+            let place = Place { kind, namespace: "ns".into(), name: uid.into() };
             self.graph.observe(place, facts, |_, _| known, &mut self.work);
             self.said()
         }
@@ -410,6 +484,34 @@ mod tests {
         assert_eq!(t.observe("o", &[], "orphan", true), "orphan o");
         assert_eq!(t.observe("o", &[], "orphan", true), "");
         assert_eq!(t.graph.dependents("o").map(|(uid, _)| uid.as_str()).collect::<Vec<_>>(), ["d"]);
+    }
+
+    #[test]
+    fn aggregated_dependent_is_bound_only_before_deletion() {
+        // The owner's finalizers in turn, where `-` is its removal. The dependent arrives at `+`.
+        for (history, is_bound) in [
+            (&["+", "", "-"][..], true),
+            (&["+", "", "other", "+", "-"], true),
+            (&["+"], false),
+            (&["", "-", "+"], false),
+            (&["orphan", "other", "+", "other", "-"], false),
+            (&["+", "foreground"], true),
+            (&["foreground", "-", "+"], true),
+            (&["foreground", "orphan", "-", "+"], false),
+        ] {
+            let mut t = Fixture::default();
+            for step in history {
+                match *step {
+                    "+" => {
+                        t.observe("box", &[owner("o", false)], "", true)
+                            + &t.observe("map", &[owner("o", false)], "", true)
+                    }
+                    "-" => t.remove("o"),
+                    finalizer => t.observe("o", &[], finalizer, true),
+                };
+            }
+            assert_eq!((t.graph.is_bound("box", "o"), t.graph.is_bound("map", "o")), (is_bound, true), "{history:?}");
+        }
     }
 
     #[test]

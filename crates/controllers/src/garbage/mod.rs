@@ -8,13 +8,16 @@
 //! are listed and watched through the aggregator (`remotes`). The graph only selects candidates: decisions always use
 //! the live state of the object and its owners. Before an owner releases its dependents, all monitors catch up, so that
 //! no previously written dependent is missed.
+//!
+//! Differs: an aggregated server's objects outlive this store, which may be a restored copy, and may have been out of
+//! reach when their owner orphaned its dependents. So one is collected only if it was in the graph when its owner's
+//! deletion was seen, or if the owner waited in the foreground. Upstream deletes it whenever the owner is absent.
 
 mod collector;
 mod facts;
 mod graph;
 mod live;
 mod monitors;
-mod outages;
 mod owners;
 mod remotes;
 mod source;

@@ -3,7 +3,7 @@
 mod barrier;
 
 use std::{
-    collections::{BTreeMap, HashMap, HashSet},
+    collections::{BTreeMap, HashMap},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
@@ -16,7 +16,7 @@ use apimachinery::{
 };
 use generic_server::table::Lookup;
 use registry::Lister;
-use storage::cache::{CacheEntry, EventType, Everything, Followed, ReadAt, Scope, Snapshot, WatchEvent};
+use storage::cache::{CacheEntry, EventType, Everything, Followed, Object, ReadAt, Scope, Snapshot, WatchEvent};
 use tokio::{sync::Notify, task::JoinSet, time::sleep};
 
 use super::{
@@ -127,7 +127,15 @@ impl Monitors {
     /// Records an added or updated object of an aggregated server.
     pub(super) fn observe(&self, place: Place<Source>, facts: Facts) {
         let (list, mut work) = (self.kinds.list(), Vec::new());
-        self.graph().observe(place, facts, |reference, place| is_known(&list, reference, place), &mut work);
+        let mut graph = self.graph();
+        let is_undeleted =
+            |owner: &&Reference| cached(&list, owner, &place).is_some_and(|owner| !Facts::read(&owner.json()).deleting);
+        let undeleted: Vec<Str> = facts.owners.iter().filter(is_undeleted).map(|owner| owner.uid.clone()).collect();
+        graph.observe(place, facts, |reference, place| is_known(&list, reference, place), &mut work);
+        for owner in undeleted {
+            graph.bind_all(&owner);
+        }
+        drop(graph);
         self.queues.add(work);
     }
 
@@ -140,9 +148,9 @@ impl Monitors {
 
     /// Queues the dependents of an aggregated resource's objects that are missing from a list of it. Their deletion is
     /// not seen otherwise if they were in no earlier list.
-    pub(super) fn listed(&self, resource: &Resource, uids: &HashSet<Str>) {
+    pub(super) fn listed(&self, resource: &Resource, uids: &HashMap<Str, bool>) {
         let is_known = |owner: &Reference, _: &Place<Source>| {
-            uids.contains(&owner.uid)
+            uids.contains_key(&owner.uid)
                 || owner.api_version.split_once('/').is_none_or(|(group, _)| group != resource.group)
         };
         let mut work = Vec::new();
@@ -358,12 +366,17 @@ impl Monitors {
 
 /// Returns whether an owner is in a monitored cache.
 fn is_known(list: &List, reference: &Reference, place: &Place<Source>) -> bool {
-    let Some(kind) = list.find(&reference.api_version, &reference.kind) else { return false };
+    cached(list, reference, place).is_some()
+}
+
+/// Returns an owner from a monitored cache.
+fn cached(list: &List, reference: &Reference, place: &Place<Source>) -> Option<Arc<Object>> {
+    let kind = list.find(&reference.api_version, &reference.kind)?;
     let namespace = if kind.namespaced { place.namespace.as_str() } else { "" };
     if !is_monitored(kind) || kind.namespaced && namespace.is_empty() {
-        return false;
+        return None;
     }
-    let Ok(snapshot) = kind.lister.cache().synced() else { return false };
-    let found = snapshot.get(&kind.lister.key(namespace, &reference.name)).and_then(CacheEntry::object);
-    found.is_some_and(|owner| scan::text(&owner.json(), &["metadata", "uid"]).is_some_and(|uid| *uid == *reference.uid))
+    let snapshot = kind.lister.cache().synced().ok()?;
+    let owner = snapshot.get(&kind.lister.key(namespace, &reference.name)).and_then(CacheEntry::object)?;
+    scan::text(&owner.json(), &["metadata", "uid"]).is_some_and(|uid| *uid == *reference.uid).then(|| owner.clone())
 }

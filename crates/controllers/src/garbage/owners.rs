@@ -43,7 +43,7 @@ pub(super) enum Owner {
     /// The owner does not exist, or another object has its name.
     Absent,
     /// The owner exists, and is either not terminating or not waiting for dependents.
-    Solid,
+    Solid { is_terminating: bool },
     /// The owner is terminating and waiting for its dependents.
     Waiting,
 }
@@ -107,7 +107,7 @@ impl Owners {
         Ok(match facts.filter(|facts| facts.uid == reference.uid) {
             None => Owner::Absent,
             Some(facts) if facts.waits() => Owner::Waiting,
-            Some(_) => Owner::Solid,
+            Some(facts) => Owner::Solid { is_terminating: facts.deleting },
         })
     }
 

@@ -1,8 +1,7 @@
 //! Tracks objects of aggregated API servers, with one follower per resource that lists and watches like any client.
 //!
 //! Nothing runs and no requests are sent unless an APIService points to another server. A server's objects stay in the
-//! graph while it is down, so nothing is inferred from an outage. Objects are orphaned only after all servers have been
-//! queried, except those that `outages` gives up on.
+//! graph while it is down, so nothing is inferred from an outage.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -13,7 +12,7 @@ use std::{
 use apimachinery::{
     Str, Value,
     json::scan,
-    meta::{GrRef, GroupResource, Meta, Timestamp, status::Status},
+    meta::{GrRef, GroupResource, Meta, status::Status},
     request::Verb,
 };
 use futures_util::{StreamExt, stream};
@@ -28,7 +27,6 @@ use super::{
     facts::{Facts, Reference},
     graph::Place,
     monitors::{Monitors, is_monitored},
-    outages::{Availability, Failures},
     source::Source,
 };
 use crate::{
@@ -50,12 +48,12 @@ const GRACE: Duration = Duration::from_secs(30);
 const BACKOFF: Duration = Duration::from_secs(1);
 /// Maximum delay between attempts.
 const MAX_BACKOFF: Duration = Duration::from_secs(30);
-/// Timeout for listing a resource before an object is orphaned, and the same for one that is no longer waited for.
-const TIMEOUT: Duration = Duration::from_secs(60);
-const SHORT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Timeout for listing a resource before an object is orphaned.
+const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The UIDs reported to the graph. Those missing from a later list have been deleted.
-type Known = Arc<tokio::sync::Mutex<HashSet<Str>>>;
+/// The UIDs reported to the graph, and whether their objects were terminating. Those missing from a later list have been
+/// deleted.
+type Known = Arc<tokio::sync::Mutex<HashMap<Str, bool>>>;
 
 /// The followers of aggregated resources.
 pub(super) struct Remotes {
@@ -64,39 +62,19 @@ pub(super) struct Remotes {
     monitors: Arc<Monitors>,
     running: Mutex<HashMap<GroupResource, Running>>,
     others: Mutex<Others>,
-    /// The collections that cannot be listed, and the group versions that cannot be discovered.
-    failures: Mutex<Failures>,
-}
-
-/// An aggregated server that may have dependents which are not in the graph.
-pub(super) struct Outage {
-    /// The name of its APIService.
-    pub(super) service: String,
-    pub(super) error: String,
-    /// Whether orphaning goes on without it.
-    pub(super) is_given_up: bool,
 }
 
 /// The APIServices that point to another server, or may do so because they are unreadable.
 #[derive(Default)]
-struct Others(Derived<Availability>);
+struct Others(Derived<()>);
 
 impl Others {
     /// Returns whether any of them has changed.
     fn update(&mut self, services: &Lister, snapshot: &Snapshot) -> bool {
-        self.0.update(services, snapshot, |object, before| {
+        self.0.update(services, snapshot, |object, _| {
             let json = object.json();
-            if !scan::field(&json, &["spec", "service"]).is_some_and(|service| service.starts_with(b"{")) {
-                return Ok(None);
-            }
-            Ok(Some(Availability::of(&services.decode(&json)?, before)))
+            Ok(scan::field(&json, &["spec", "service"]).is_some_and(|service| service.starts_with(b"{")).then_some(()))
         })
-    }
-
-    /// Returns what is known of the one with this name.
-    fn get(&self, name: &str) -> Option<Result<&Availability, Status>> {
-        let mut all = self.0.keys().zip(self.0.values());
-        all.find(|(key, _)| key.rsplit('/').next() == Some(name)).map(|(_, availability)| availability)
     }
 
     /// Waits until one of them changes, which the APIServices of CRDs do not cause. Returns `None` once the cache has
@@ -119,22 +97,11 @@ struct Running {
 
 impl Remotes {
     pub(super) fn new(client: Client, kinds: Arc<Kinds>, monitors: Arc<Monitors>) -> Self {
-        Remotes {
-            client,
-            kinds,
-            monitors,
-            running: Mutex::default(),
-            others: Mutex::default(),
-            failures: Mutex::default(),
-        }
+        Remotes { client, kinds, monitors, running: Mutex::default(), others: Mutex::default() }
     }
 
     fn others(&self) -> MutexGuard<'_, Others> {
         self.others.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn failures(&self) -> MutexGuard<'_, Failures> {
-        self.failures.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn running(&self) -> MutexGuard<'_, HashMap<GroupResource, Running>> {
@@ -193,11 +160,7 @@ impl Remotes {
         if !self.has_others().await? {
             return Ok(remote::Found::default());
         }
-        let found = remote::discover(&self.client, &self.kinds, WANTED).await?;
-        let mut failures = self.failures();
-        found.resources.iter().for_each(|resource| failures.succeeded(&resource.api_version()));
-        found.stale.iter().for_each(|(version, _)| failures.failed(version, Instant::now()));
-        Ok(found)
+        remote::discover(&self.client, &self.kinds, WANTED).await
     }
 
     /// Starts followers for new resources and stops those for resources no longer served.
@@ -244,7 +207,6 @@ impl Remotes {
                     self.watch(resource, known, version).await;
                 }
                 Err(status) => {
-                    self.failures().failed(&resource.collection(""), Instant::now());
                     if backoff.delay() == BACKOFF {
                         let resource = format!("{}.{}", resource.plural, resource.group);
                         tracing::warn!(
@@ -268,18 +230,17 @@ impl Remotes {
         let version = loop {
             let page = self.client.list_remote(&path, &token).await?;
             for item in page.get("items").and_then(Value::as_array).unwrap_or_default() {
-                let uid = self.observe(resource, item);
-                known.insert(uid.clone());
-                seen.insert(uid);
+                seen.insert(self.observe(resource, &mut known, item));
             }
             page.str_at(&["metadata", "continue"]).unwrap_or_default().clone_into(&mut token);
             if token.is_empty() {
                 break page.str_at(&["metadata", "resourceVersion"]).unwrap_or_default().to_owned();
             }
         };
-        known.difference(&seen).for_each(|gone| self.monitors.removed(gone));
-        *known = seen;
-        self.failures().succeeded(&path);
+        for (gone, was_terminating) in known.extract_if(|uid, _| !seen.contains(uid)) {
+            self.note_deletion(&gone, Some(was_terminating));
+            self.monitors.removed(&gone);
+        }
         Ok(version)
     }
 
@@ -294,12 +255,12 @@ impl Remotes {
                 let object = event.get("object").unwrap_or(&Value::Null);
                 match event.str_at(&["type"]) {
                     Some("ADDED" | "MODIFIED") => {
-                        let mut known = known.lock().await;
-                        known.insert(self.observe(resource, object));
+                        self.observe(resource, &mut *known.lock().await, object);
                     }
                     Some("DELETED") => {
                         let uid = Meta::of(object).uid();
-                        known.lock().await.remove(uid);
+                        let was_terminating = known.lock().await.remove(uid);
+                        self.note_deletion(uid, was_terminating);
                         self.monitors.removed(uid);
                     }
                     Some("BOOKMARK") => {}
@@ -315,59 +276,38 @@ impl Remotes {
     }
 
     /// Reports an object to the graph and returns its UID.
-    fn observe(&self, resource: &Arc<Resource>, object: &Value) -> Str {
+    fn observe(&self, resource: &Arc<Resource>, known: &mut HashMap<Str, bool>, object: &Value) -> Str {
         let (meta, facts) = (Meta::of(object), Facts::of(object));
         let uid = facts.uid.clone();
         let (namespace, name) = (meta.namespace().into(), meta.name().into());
+        let was_terminating = known.insert(uid.clone(), facts.deleting);
+        if facts.deleting {
+            self.note_deletion(&uid, was_terminating);
+        }
         if !uid.is_empty() {
             self.monitors.observe(Place { kind: Source::Remote(resource.clone()), namespace, name }, facts);
         }
         uid
     }
 
-    /// Brings the graph up to date with all aggregated servers, and returns those for which that failed, by name.
-    pub(super) async fn catch_up(&self) -> Result<Vec<Outage>, Status> {
-        let found = self.discover().await?;
+    /// Binds the dependents of an object that is terminating or gone, if this is the first that is seen of its deletion.
+    fn note_deletion(&self, uid: &str, was_terminating: Option<bool>) {
+        if was_terminating == Some(false) {
+            self.monitors.graph().bind_all(uid);
+        }
+    }
+
+    /// Brings the graph up to date with the aggregated servers that answer. The dependents that it misses are not bound
+    /// to their owner, and so outlive it.
+    pub(super) async fn catch_up(&self) {
+        let Ok(found) = self.discover().await else { return };
         let lists: Vec<_> = found.resources.into_iter().map(|resource| self.catch_up_with(resource)).collect();
-        let listed: Vec<_> = stream::iter(lists).buffer_unordered(CONCURRENT_READS).collect().await;
-        let stale = found.stale.iter().filter(|(_, may_have)| *may_have);
-        let mut outages: Vec<_> = stale.map(|(version, _)| self.undiscovered(version)).collect();
-        outages.extend(listed.into_iter().filter_map(Result::err));
-        // A server is waited for as long as one of its resources is.
-        outages.sort_by(|a, b| (&a.service, a.is_given_up).cmp(&(&b.service, b.is_given_up)));
-        outages.dedup_by(|a, b| a.service == b.service);
-        Ok(outages)
+        stream::iter(lists).buffer_unordered(CONCURRENT_READS).collect::<()>().await;
     }
 
-    async fn catch_up_with(&self, resource: Resource) -> Result<(), Outage> {
-        let (service, path) = (service_of(&resource.api_version()), resource.collection(""));
+    async fn catch_up_with(&self, resource: Resource) {
         let known = self.running().get(&resource.name()).map(|follower| follower.known.clone()).unwrap_or_default();
-        let is_given_up = self.failures().is_given_up(&path, Instant::now());
-        let limit = if is_given_up { SHORT_TIMEOUT } else { TIMEOUT };
-        let error = match timeout(limit, self.list(&Arc::new(resource), &known)).await {
-            Ok(Ok(_)) => return Ok(()),
-            Ok(Err(status)) => status.message,
-            Err(_) => format!("{path} was not listed in time"),
-        };
-        self.failures().failed(&path, Instant::now());
-        Err(Outage { service, error, is_given_up })
+        // Its follower logs the failure.
+        let _ = timeout(TIMEOUT, self.list(&Arc::new(resource), &known)).await;
     }
-
-    /// Describes a group version whose discovery is stale.
-    fn undiscovered(&self, api_version: &str) -> Outage {
-        let service = service_of(api_version);
-        let is_long = self.failures().is_given_up(api_version, Instant::now());
-        let is_given_up = match self.others().get(&service) {
-            Some(Ok(availability)) => is_long || availability.is_given_up(Timestamp::now()),
-            Some(Err(unreadable)) => return Outage { service, error: unreadable.message, is_given_up: false },
-            None => is_long,
-        };
-        Outage { service, error: format!("stale GroupVersion discovery: {api_version}"), is_given_up }
-    }
-}
-
-/// Returns the name of a group version's APIService.
-fn service_of(api_version: &str) -> String {
-    let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
-    format!("{version}.{group}")
 }

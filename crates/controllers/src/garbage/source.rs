@@ -30,6 +30,10 @@ impl Kind for Source {
             Source::Remote(resource) => GrRef::new(&resource.group, &resource.plural),
         }
     }
+
+    fn is_aggregated(&self) -> bool {
+        matches!(self, Source::Remote(_))
+    }
 }
 
 impl Source {
