@@ -18,6 +18,7 @@ mod preflight;
 mod readable;
 mod references;
 mod repair;
+mod required_store;
 mod restore;
 mod retention;
 mod revocations;
@@ -53,8 +54,9 @@ pub use inventory::recorded_authorities;
 pub use objects::{is_snapshot, objects};
 pub use pending::PendingFiles;
 use pki::Pki;
-pub use preflight::{KeyReview, require_store};
+pub use preflight::KeyReview;
 pub use repair::{OlderBackup, REPAIR_STAGING, Repair};
+pub use required_store::require_store;
 pub use restore::{
     Existing, Restored, moved_aside_keys, refuse_interrupted_restore, restore_store, restore_with_revocations,
 };
@@ -80,7 +82,7 @@ pub use compat::{refuse_missing_store, restore, start, start_source, start_with_
 /// Entries of the data directory.
 const STORE: &str = "store";
 const PKI: &str = "pki";
-/// The note that `migrate` leaves beside a store whose objects have moved to etcd.
+/// The note beside a store whose objects have moved to etcd.
 const MIGRATED: &str = "MIGRATED";
 
 /// Receives the current phase and the bytes processed since the last call. An error cancels the work.
@@ -99,7 +101,7 @@ pub fn serve(
 ) -> Result<Option<Source>> {
     let (data_dir, stop) = (&config.data_dir, lifecycle.requested());
     let record = config.record.clone().with_encryption(&encryption.as_ref().map(|it| it.content()).unwrap_or_default());
-    // A server on etcd may have no directory, or ignore the store of another server in it.
+    // A server on etcd may have no directory, or share it with another server's store.
     if store.is_some() || data_dir.join(PKI).is_dir() && !record::is_embedded(data_dir) {
         let mut saved = record.clone();
         saved.file_hashes =

@@ -1,8 +1,7 @@
-//! Notices what a data directory has lost, before a start would make it anew.
+//! Notices the keys that a data directory has lost, before a start would make them anew.
 
 use std::{collections::BTreeMap, path::Path};
 
-use anyhow::{Result, bail};
 use configuration::{
     config::ServerConfig,
     record::{RECORD, Record},
@@ -15,34 +14,6 @@ use super::{
     inventory::Inventory,
     keys::{KeyFile, KeyPair, are_all_gone, was_served},
 };
-
-/// Fails if the embedded store is gone from a data directory that had one, and warns if it may have had one.
-pub fn require_store(config: &ServerConfig) -> Result<()> {
-    let (data_dir, store) = (&config.data_dir, config.data_dir.join(STORE));
-    // The store itself reports a lost database, and a directory that cannot be read.
-    let is_there = holds_store(&store) || store.join("FORMAT").try_exists().unwrap_or(true);
-    if config.storage.etcd.is_some() || is_there || !was_served(data_dir) {
-        return Ok(());
-    }
-    let (store, record) = (store.display(), data_dir.join(RECORD));
-    match Record::read(data_dir) {
-        _ if config.storage.from_snapshot.is_some() => {
-            tracing::warn!("the store in {store} is gone, so the cluster goes back to --from-snapshot");
-        }
-        Ok(Some(last)) if !last.parsed().list("etcd-servers").is_empty() => {
-            tracing::warn!("the last start used etcd; without --etcd-servers, an empty store is created in {store}");
-        }
-        Ok(None) => {
-            tracing::warn!("a server has run here before, but {store} holds no store; the cluster starts empty")
-        }
-        _ => bail!(
-            "the store in {store} is missing, although a server has run in this data directory; mount its disk or run \
-             `kube-apiserver restore`, or remove {} to start an empty cluster with the old keys",
-            record.display()
-        ),
-    }
-    Ok(())
-}
 
 /// What a start has learned about the keys.
 #[must_use = "a real start saves it"]

@@ -2,7 +2,12 @@
 
 use std::path::PathBuf;
 
-use crate::flags::Parsed;
+use crate::flags::{self, Parsed};
+
+/// Returns the data directory of a server without flags.
+pub fn default() -> PathBuf {
+    of(&flags::parse_all([], &[], 0))
+}
 
 /// Returns `--data-dir`. If it is unset and etcd stores the objects (as in test environments), the remaining files go
 /// in `--cert-dir`.

@@ -4,7 +4,7 @@
 
 mod compat;
 pub mod config;
-mod data_dir;
+pub mod data_dir;
 pub mod files;
 pub mod flags;
 pub mod owner;

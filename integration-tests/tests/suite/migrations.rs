@@ -1,5 +1,7 @@
 //! `migrate`: from the embedded store to etcd and back.
 
+mod wrong_store;
+
 use std::{fs, path::Path};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
@@ -110,9 +112,6 @@ fn cluster_moves_to_etcd_and_back() {
         lease["TTL"].as_str().and_then(|ttl| ttl.parse().ok()).expect("a TTL")
     };
     assert!((3000..=3601).contains(&ttl(&events, "/k8s/events/default/a")));
-    server.run();
-    assert!(server.log().contains("THE EMBEDDED STORE IS STALE"), "{}", server.log());
-    server.kill();
     server.set_arguments(&remote);
     server.run();
     assert!(!server.log().contains("kube-apiserver migrate"), "{}", server.log());
@@ -175,7 +174,7 @@ fn unfinished_migration_blocks_servers_until_repeated() {
     etcd.put("/registry/migration/in-progress", source.to_string_lossy().as_bytes());
     server.set_arguments(&[&servers]);
     let log = server.run_in_vain();
-    assert!(log.contains("run `kube-apiserver migrate --to=etcd` again") && log.contains("IS IGNORED"), "{log}");
+    assert!(log.contains("run `kube-apiserver migrate --to=etcd` again"), "{log}");
     migrate(&server, "etcd", &[&servers]).expect("migrated");
     assert_eq!(etcd.get("/registry/configmaps/default/leftover"), None);
     server.run();

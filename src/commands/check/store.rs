@@ -83,6 +83,14 @@ async fn etcd(config: &ServerConfig, opened: &Opened) -> Result<Report> {
     }
     let backing = backing(&config, opened, stores.main, stores.placement);
     let (mut report, survey) = objects::check(&config, &backing, "etcd").await;
+    let left_behind = stores::LeftBehind::find(&config);
+    if let Some(left_behind) = &left_behind {
+        match left_behind.check(&backing).await {
+            Ok(Ok(())) => {}
+            Ok(Err(refusal)) => report.error(refusal),
+            Err(error) => report.outage(format!("cannot tell whether etcd has this data directory's cluster: {error}")),
+        }
+    }
     if report.objects > 0 && !report.is_incomplete {
         survey.release.compare(config.versions.emulated, &mut report);
         quotas(&config, opened, &backing, &survey, &mut report).await;
@@ -92,7 +100,7 @@ async fn etcd(config: &ServerConfig, opened: &Opened) -> Result<Report> {
             report.warning(format!("{flag}: {disagreement}; stop the members of the wrong cluster"));
         }
     }
-    if report.objects == 0 {
+    if report.objects == 0 && left_behind.is_none() {
         let prefix = &config.storage.prefix;
         report.warning(format!(
             "etcd has no objects under {prefix}, so the server would start an empty cluster; for an existing one, \

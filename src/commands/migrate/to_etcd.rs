@@ -6,7 +6,7 @@
 use std::{fs, path::Path, sync::Arc};
 
 use anyhow::{Context as _, Result, bail, ensure};
-use assembly::chain::stores::{EMBEDDED, MIGRATED};
+use assembly::chain::stores::{EMBEDDED, mark_outdated};
 use bytes::Bytes;
 use configuration::record::shell_word;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
@@ -36,17 +36,12 @@ pub(super) async fn run(data_dir: &Path, clusters: &Clusters) -> Result<usize> {
     let _lock = DataDirLock::acquire(data_dir)?;
     let store =
         Embedded::open_read_only(&dir).with_context(|| format!("cannot open the store in {}", dir.display()))?;
-    let migrated = migrate(&store, &fs::canonicalize(&dir)?.display().to_string(), clusters).await;
+    let migrated = migrate(&store, &fs::canonicalize(&dir)?.display().to_string(), data_dir, clusters).await;
     store.close().await;
-    let count = migrated?;
-    let marker = data_dir.join(MIGRATED);
-    if let Err(error) = fs::write(&marker, format!("The cluster was migrated to etcd at {}.\n", clusters.all[0].name)) {
-        note(&format!("Warning: cannot mark the embedded store as stale: {}: {error}", marker.display()));
-    }
-    Ok(count)
+    migrated
 }
 
-async fn migrate(store: &Embedded, source: &str, clusters: &Clusters) -> Result<usize> {
+async fn migrate(store: &Embedded, source: &str, data_dir: &Path, clusters: &Clusters) -> Result<usize> {
     let mut keys = store.keys(&clusters.prefix);
     keys.retain(|key| clusters.is_copied(key));
     ensure!(!keys.is_empty(), "the embedded store has no keys under {}; check --etcd-prefix", clusters.prefix);
@@ -73,6 +68,8 @@ async fn migrate(store: &Embedded, source: &str, clusters: &Clusters) -> Result<
                 note(&format!("Warning: cannot compact etcd at {name}: {error}. Restart the clients that watch."));
             }
         }
+        // This comes first, so that servers never accept both stores.
+        mark_outdated(data_dir, &format!("The cluster was migrated to etcd at {}.", clusters.all[0].name))?;
         main.delete(&marker_key, marker).await?;
         anyhow::Ok(count)
     };

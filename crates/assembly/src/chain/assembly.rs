@@ -180,6 +180,12 @@ impl<'a> Assembly<'a> {
             root: config.storage.prefix.as_str().into(),
             settings: registry_settings(config, stores.placement.clone()),
         };
+        if !environment.is_dry_run()
+            && let Some(left_behind) = stores::LeftBehind::find(config)
+        {
+            let settled = lifecycle.requested().run_until_cancelled(left_behind.settle(&backing)).await;
+            settled.context("stopped while waiting for etcd")??;
+        }
         let family =
             config.services.cluster_ip_ranges.first().map_or(ip::Family::V4, |range| ip::family(range.network));
         let listers = Listers::start(&kube_core::resources_for(&backing.settings, family), &backing);

@@ -2,12 +2,14 @@
 
 #[cfg(feature = "etcd")]
 pub mod etcd;
+mod left_behind;
 mod prefix;
 
-use std::sync::Arc;
+use std::{fs, path::Path, sync::Arc};
 
 use anyhow::{Context as _, Result, ensure};
 use configuration::config::ServerConfig;
+pub use left_behind::LeftBehind;
 use outbound::egress::Egress;
 pub use prefix::check_prefix;
 use registry::Placement;
@@ -23,7 +25,7 @@ pub use crate::compat::open_stores as open;
 pub const EMBEDDED: &str = "store";
 /// The directory that a migration fills, and then renames to [`EMBEDDED`].
 pub const MIGRATING: &str = "store.migrating";
-/// The file that marks the embedded store as migrated to etcd.
+/// The file that marks the embedded store as outdated, because the cluster has moved to etcd.
 pub const MIGRATED: &str = "MIGRATED";
 
 /// The open stores.
@@ -38,36 +40,25 @@ pub struct Stores {
     others: Vec<Arc<dyn Store>>,
 }
 
-/// Refuses an embedded store that a migration has not finished, and warns if the data directory suggests that the
-/// cluster is in the other store. Changes nothing.
+/// Refuses an embedded store that a migration has not finished. Changes nothing.
 pub(crate) fn preflight(config: &ServerConfig) -> Result<()> {
-    let [dir, migrating, migrated] = [EMBEDDED, MIGRATING, MIGRATED].map(|name| config.data_dir.join(name));
-    if config.storage.etcd.is_some() {
-        if embedded::holds_store(&dir) && !migrated.exists() {
-            tracing::warn!(
-                "THE EMBEDDED STORE IN {} IS IGNORED because --etcd-servers is set: its objects are not served. To \
-                 copy them to etcd, stop this server and run `kube-apiserver migrate --to=etcd` with the same flags. \
-                 To serve them as they are, remove --etcd-servers. If they are obsolete, move that directory away",
-                dir.display()
-            );
-        }
-        return Ok(());
-    }
+    let [dir, migrating] = [EMBEDDED, MIGRATING].map(|name| config.data_dir.join(name));
     ensure!(
-        embedded::holds_store(&dir) || !migrating.exists(),
+        config.storage.etcd.is_some() || embedded::holds_store(&dir) || !migrating.exists(),
         "{0} holds an unfinished migration; run `kube-apiserver migrate --to=embedded` again, or start with \
          --etcd-servers to keep using etcd, or remove {0} to start with an empty store",
         migrating.display()
     );
-    if migrated.exists() {
-        tracing::warn!(
-            "THE EMBEDDED STORE IS STALE: the cluster was migrated to etcd, and later changes are not served. Set \
-             --etcd-servers, or bring the cluster back with `kube-apiserver migrate --to=embedded`. To keep using \
-             this store, remove {}",
-            migrated.display()
-        );
-    }
     Ok(())
+}
+
+/// Writes [`MIGRATED`] durably, unless the directory is mounted read-only, where no server can use the store.
+pub fn mark_outdated(data_dir: &Path, reason: &str) -> Result<()> {
+    if rustix::fs::access(data_dir, rustix::fs::Access::WRITE_OK) == Err(rustix::io::Errno::ROFS) {
+        return Ok(());
+    }
+    pki::write_if_changed(&data_dir.join(MIGRATED), format!("{reason}\n").as_bytes())
+        .context("cannot mark the embedded store as outdated")
 }
 
 impl Stores {
@@ -91,6 +82,12 @@ impl Stores {
         if is_disposable {
             options.files = Arc::new(UnsyncedFiles);
         }
+        let marker = config.data_dir.join(MIGRATED);
+        if !embedded::holds_store(&dir) && marker.exists() {
+            // It is about a store that is gone.
+            fs::remove_file(&marker).with_context(|| format!("cannot remove {}", marker.display()))?;
+        }
+        let cannot_open = || format!("cannot open the store in {}", dir.display());
         let store = match &storage.from_snapshot {
             Some(snapshot) if !embedded::holds_store(&dir) => {
                 let why = || format!("--from-snapshot: cannot start from the snapshot {}", snapshot.display());
@@ -98,9 +95,7 @@ impl Stores {
                 tracing::info!(snapshot = %snapshot.display(), "restored store from snapshot");
                 store
             }
-            _ => {
-                Embedded::open(&dir, options).with_context(|| format!("cannot open the store in {}", dir.display()))?
-            }
+            _ => Embedded::open(&dir, options).with_context(cannot_open)?,
         };
         store.tolerate_damage();
         match check_prefix(&storage.prefix, &*store).await {

@@ -57,8 +57,21 @@ impl AddedFlags {
             all.retain(|(earlier, its_value)| *earlier != flag || !(value.is_empty() || its_value.is_empty()));
             all.push((flag, value));
         }
-        given.with_arguments(all)
+        let all = given.with_arguments(all);
+        if self.0.is_given("etcd-servers") && all.list("etcd-servers").is_empty() { without_etcd(&all) } else { all }
     }
+}
+
+/// Removes all that would keep a server from creating an embedded store, and keeps its data directory.
+fn without_etcd(flags: &Parsed) -> Parsed {
+    const DROPPED: [&str; 5] =
+        ["etcd-servers", "etcd-servers-overrides", "etcd-cafile", "etcd-certfile", "etcd-keyfile"];
+    let mut kept = Vec::from_iter(flags.arguments().filter(|(flag, _)| !DROPPED.contains(flag)));
+    let certificates = flags.text("cert-dir");
+    if flags.is_given("cert-dir") && !flags.is_given("data-dir") {
+        kept.push(("data-dir", &certificates));
+    }
+    flags.with_arguments(kept)
 }
 
 impl std::fmt::Display for AddedFlags {
@@ -103,6 +116,14 @@ mod tests {
         }
         let gates = added("--feature-gates=B=false").after(&given).map("feature-gates");
         assert_eq!(Vec::from_iter(gates.values()), ["true", "false"]);
+    }
+
+    #[test]
+    fn empty_servers_drop_all_of_etcd() {
+        let given = ["--etcd-servers=a:1", "--etcd-cafile=ca", "--cert-dir=certs"].map(OsString::from);
+        let flags = added("--etcd-servers=").after(&parse(given).expect("valid"));
+        let expected = [("record-refusals", "true"), ("cert-dir", "certs"), ("data-dir", "certs")];
+        assert_eq!(Vec::from_iter(flags.arguments()), expected);
     }
 
     #[test]

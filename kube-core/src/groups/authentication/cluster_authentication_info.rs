@@ -19,7 +19,7 @@ use apimachinery::{
     object,
 };
 use generic_server::tasks::{Task, TaskContext, TaskResult};
-pub use own_authorities::OwnAuthorities;
+pub use own_authorities::{OwnAuthorities, published_authorities};
 use registry::Registry;
 use storage::cache::{Everything, Scope};
 use tokio::sync::watch;

@@ -11,7 +11,7 @@ use apimachinery::meta::GroupResource;
 use authn::TokenAuthenticators;
 pub use bearer::BearerTokens;
 pub(crate) use cluster_authentication_info::task as publish;
-pub use cluster_authentication_info::{ClusterAuthenticationInfo, OwnAuthorities};
+pub use cluster_authentication_info::{ClusterAuthenticationInfo, OwnAuthorities, published_authorities};
 use generic_server::table::Endpoints;
 use registry::{admission::Admission, resource::Resource};
 use reviews::SelfReview;

@@ -12,31 +12,18 @@ use storage::{
     etcd::{Etcd, EtcdOptions},
 };
 
-use super::{MIGRATED, Stores};
+use super::Stores;
 #[allow(deprecated, reason = "released")]
 pub use crate::compat::etcd_options as options;
 
 /// How long startup waits for etcd to say whether it is complete. A later answer stops the server (`Store::failed`).
 const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Refuses an etcd that a migration has not finished, and warns of an empty one where a migration has.
-async fn check_etcd(config: &ServerConfig, etcd: &Etcd) -> Result<()> {
-    etcd.check_migration().await?;
-    let namespaces = format!("{}/namespaces/", config.storage.prefix);
-    if config.data_dir.join(MIGRATED).exists() && etcd.count(&namespaces).await.is_ok_and(|count| count == 0) {
-        tracing::warn!(
-            "ETCD IS EMPTY, although `kube-apiserver migrate --to=etcd` has copied this data directory's cluster to an \
-             etcd. Check --etcd-servers and --etcd-prefix"
-        );
-    }
-    Ok(())
-}
-
 pub(super) async fn open(config: &ServerConfig, egress: &Egress, remote: &config::Etcd) -> Result<Stores> {
     let storage = &config.storage;
     let main = connect(config, egress, remote, remote.servers.clone()).await.context("cannot reach etcd")?;
     tokio::select! {
-        checked = check_etcd(config, &main) => checked?,
+        checked = main.check_migration() => checked?,
         () = main.unreachable() => {}
         () = tokio::time::sleep(CHECK_TIMEOUT) => {}
     }

@@ -54,8 +54,8 @@ impl OwnAuthorities {
     pub(super) fn report(&self, before: &Value, after: &Value, trust: &ClusterAuthenticationInfo) {
         let listed = before.str_at(&ANNOTATION);
         let was_own = |key: &str| listed.map_or(self.recorded.contains(key), |list| list.contains(key));
-        let published = published_keys(after);
-        for key in published_keys(before).difference(&published).filter(|key| was_own(key)) {
+        let published = published_authorities(after);
+        for key in published_authorities(before).difference(&published).filter(|key| was_own(key)) {
             tracing::info!(key, "removed a replaced CA from the ConfigMap {NAMESPACE}/{NAME}");
         }
         if listed.is_none() {
@@ -67,7 +67,7 @@ impl OwnAuthorities {
 /// Warns if the ConfigMap has a CA that this server neither trusts nor owns.
 pub(super) fn warn_of_others(config_map: &Value, trust: &ClusterAuthenticationInfo, own: &BTreeSet<String>) {
     let trusted = keys_in([&trust.client_ca, &trust.proxy_ca].map(String::as_str));
-    if published_keys(config_map).iter().any(|key| !trusted.contains(key) && !own.contains(key)) {
+    if published_authorities(config_map).iter().any(|key| !trusted.contains(key) && !own.contains(key)) {
         tracing::warn!(
             "aggregated servers trust a CA that this server does not. If you have replaced that CA on every replica, run \
              `kubectl -n {NAMESPACE} delete configmap {NAME}`; the server creates it anew"
@@ -75,7 +75,8 @@ pub(super) fn warn_of_others(config_map: &Value, trust: &ClusterAuthenticationIn
     }
 }
 
-fn published_keys(config_map: &Value) -> BTreeSet<String> {
+/// Returns the fingerprints of the CAs in the ConfigMap.
+pub fn published_authorities(config_map: &Value) -> BTreeSet<String> {
     keys_in([CLIENT_CA, PROXY_CA].map(|key| config_map.str_at(&["data", key]).unwrap_or_default()))
 }
 
