@@ -23,7 +23,7 @@ pub(super) const COMMAND: Command = Command {
         a snapshot of the embedded store, the generated certificates and keys, and the files that the server's flags \
         name, such as the encryption configuration. Whoever can read it controls the cluster.\n\n\
         Run it on the server's machine, as the server's user or as root, with the server's --data-dir. The server may \
-        be running or stopped. An existing FILE is replaced only if it is a backup. If FILE is -, the backup is \
+        be running or stopped. An existing FILE is replaced only if it is a backup, and has no intact copy of what has been damaged since. If FILE is -, the backup is \
         verified in $TMPDIR and then written to standard output.",
     operands: &["FILE"],
     flags: &[],
@@ -35,14 +35,12 @@ fn run(given: &Parsed) -> Result<()> {
     let of_server = given.arguments().filter(|(flag, _)| *flag != RECIPIENT || given.is_given("backup-url"));
     let (flags, data_dir) = (record::complete(&given.with_arguments(of_server)), config::data_dir(given));
     ensure!(!data_dir.as_os_str().is_empty(), "--data-dir must not be empty");
-    // The store that a migration has left behind can still be saved.
-    let is_left_behind = !given.is_given("etcd-servers") && storage::embedded::holds_store(&data_dir.join("store"));
+    backup::refuse_outdated_store(&data_dir).context("cannot back up")?;
     ensure!(
-        flags.list("etcd-servers").is_empty() || is_left_behind,
+        flags.list("etcd-servers").is_empty(),
         "backup is for the embedded store. With --etcd-servers, run `etcdctl snapshot save`, and keep copies of the \
          pki directory in --data-dir and of the files that the server's flags name"
     );
-    let flags = flags.with_arguments(flags.arguments().filter(|(flag, _)| !flag.starts_with("etcd-servers")));
     backup::refuse_damaged_files(&flags, &|| super::check::start_errors(&flags)).context("cannot back up")?;
     let (file, encrypt) = (Path::new(&flags.operands[0]), encryptor(given)?);
     let is_stream = file.as_os_str() == "-";

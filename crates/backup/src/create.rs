@@ -1,6 +1,7 @@
 //! Creates a backup file. It gets its name only after it has been synced, read back and verified.
 
 use std::{
+    collections::BTreeSet,
     fs::{self, File, Permissions, TryLockError},
     io::{self, Read, Write},
     os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, symlink},
@@ -22,14 +23,15 @@ use storage::{
 use tempfile::TempDir;
 
 use super::{
-    Keys, Observer, PKI, STORE, ScratchFile, Verified, archive, cannot, check_space,
+    Keys, MIGRATED, Observer, PKI, STORE, ScratchFile, Verified, archive, cannot, check_space,
     damage::{self, StartErrors},
     files::{Files, Sources, read_root_keys},
     inventory::Inventory,
     keys::KeyPair,
     parent, refuse_interrupted_restore,
     socket::Request,
-    sync_dir, verify,
+    sync_dir,
+    verify::{verify, verify_each},
 };
 
 /// How long to wait for a process that holds the data directory, which may be a server that is starting or stopping.
@@ -43,6 +45,20 @@ const SYNC_EVERY: usize = 8 << 20;
 const STORE_FILES: [&str; 5] = ["FORMAT", "store.redb", "store.journal.0", "store.journal.1", ACKNOWLEDGED];
 const ACKNOWLEDGED: &str = "store.acknowledged";
 const PUT_BACK: &str = "put the file back, or run `kube-apiserver repair` with --from-backup";
+
+/// Fails if the cluster has moved to etcd, and has left its embedded store behind.
+pub fn refuse_outdated_store(data_dir: &Path) -> Result<()> {
+    let (store, marker) = (data_dir.join(STORE), data_dir.join(MIGRATED));
+    ensure!(
+        !marker.exists() || !embedded::holds_store(&store),
+        "the embedded store in {} is outdated, because the cluster has moved to etcd; run `etcdctl snapshot save`, and \
+         keep copies of the pki directory and of the files that the server's flags name. If you have gone back to that \
+         store, remove {}",
+        store.display(),
+        marker.display()
+    );
+    Ok(())
+}
 
 /// Fails if a stopped server has a file that it could not start with. A running one saves the contents that it uses.
 pub fn refuse_damaged_files(flags: &Parsed, start_errors: StartErrors<'_>) -> Result<()> {
@@ -72,6 +88,7 @@ pub fn backup(flags: &Parsed, target: &Path, observe: Observer<'_>) -> Result<Ve
     let verified = fill(flags, &mut draft, observe)?;
     check_missing_keys(&verified, target)?;
     check_losses(&verified, target, observe)?;
+    check_damage(&verified, target, observe)?;
     draft.rename(target)?;
     Ok(verified)
 }
@@ -346,6 +363,25 @@ fn check_losses(verified: &Verified, target: &Path, observe: Observer<'_>) -> Re
             "the cluster's {name} is gone, and the backup that this would replace may hold the only copy; put the file \
              back, or choose another name"
         ),
+        None => Ok(()),
+    }
+}
+
+/// Refuses to replace a backup that can give back an object which is unreadable in the new one.
+fn check_damage(verified: &Verified, target: &Path, observe: Observer<'_>) -> Result<()> {
+    const WAY_OUT: &str = "choose another name. To get the object back, run `kube-apiserver repair` with --from-backup";
+    let damaged = &verified.findings.unreadable_keys;
+    let Some(first) = damaged.first().filter(|_| target.metadata().is_ok_and(|file| file.len() > 0)) else {
+        return Ok(());
+    };
+    let mut present = BTreeSet::new();
+    let old = verify_each(target, None, observe, &mut |key| present.extend(damaged.get(key)));
+    // The object may be intact even in a backup that is not.
+    let old = old.with_context(|| {
+        format!("{first} is unreadable, and the backup that this would replace may hold the only copy; {WAY_OUT}")
+    })?;
+    match present.into_iter().find(|key| !old.findings.unreadable_keys.contains(*key)) {
+        Some(key) => bail!("{key} is unreadable, and the backup that this would replace has an intact copy; {WAY_OUT}"),
         None => Ok(()),
     }
 }

@@ -21,7 +21,7 @@ use x509::pem::Pem;
 
 pub(super) use self::name::is_safe_name;
 use super::{
-    MIGRATED, PKI, cannot,
+    PKI, cannot,
     inventory::Inventory,
     keys::{KeyFile, KeyPair, are_all_gone},
     parent,
@@ -161,9 +161,6 @@ impl Sources {
         }
         if !self.record.parsed().text("manifests-dir").is_empty() {
             left_out.push("the files in --manifests-dir; the objects applied from them are included".to_owned());
-        }
-        if self.data_dir.join(MIGRATED).exists() {
-            left_out.push("all changes since this store was migrated to etcd; back up etcd instead".to_owned());
         }
         files.listing.changed.sort();
         files.listing.changed.dedup();

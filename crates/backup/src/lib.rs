@@ -44,7 +44,7 @@ pub use archive::{
     rewrite::{replace_parts, replace_snapshot},
 };
 use configuration::{config::ServerConfig, record};
-pub use create::{backup, backup_to_scratch, refuse_damaged_files};
+pub use create::{backup, backup_to_scratch, refuse_damaged_files, refuse_outdated_store};
 pub use damage::StartErrors;
 pub use encrypted::{Encryptor, backup_encrypted};
 #[doc(hidden)]

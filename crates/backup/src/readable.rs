@@ -16,6 +16,8 @@ const MAX_NAMED: usize = 100;
 pub struct Findings {
     /// The number of objects that cannot be read.
     pub unreadable: u64,
+    /// Their keys.
+    pub(crate) unreadable_keys: BTreeSet<String>,
     /// How many of them are intact, but have no key that fits.
     pub(crate) undecryptable: u64,
     /// The first of them, each as its key and the reason.
@@ -62,6 +64,7 @@ impl Reader {
 
     pub(super) fn unreadable(&mut self, key: &str, why: &str) {
         self.findings.unreadable += 1;
+        self.findings.unreadable_keys.insert(key.to_owned());
         if self.findings.named.len() < MAX_NAMED {
             self.findings.named.push(format!("{key}: {why}"));
         }

@@ -92,6 +92,16 @@ impl Verified {
 /// Verifies a file. A bare snapshot is read with a command's flags over the recorded ones, and must have keys under
 /// their prefix. Errors speak of the file as "it". Blocks.
 pub fn verify(path: &Path, flags: Option<&Parsed>, observe: Observer<'_>) -> Result<Verified> {
+    verify_each(path, flags, observe, &mut |_| ())
+}
+
+/// Verifies a file, and passes the key of each current value that matches its checksum to `visit`.
+pub(super) fn verify_each(
+    path: &Path,
+    flags: Option<&Parsed>,
+    observe: Observer<'_>,
+    visit: &mut dyn FnMut(&str),
+) -> Result<Verified> {
     let metadata = path.metadata()?;
     ensure!(metadata.is_file(), "it is not a regular file");
     let file = File::open(path)?;
@@ -123,6 +133,7 @@ pub fn verify(path: &Path, flags: Option<&Parsed>, observe: Observer<'_>) -> Res
         bytes += stored.value.len() as u64;
         has_prefix |= stored.key.starts_with(&prefix);
         reader.test(stored);
+        visit(&stored.key);
         observed = observe("verifying objects", stored.value.len() as u64);
         if observed.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     })?;

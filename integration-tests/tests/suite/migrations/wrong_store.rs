@@ -95,6 +95,9 @@ fn migration_decides_between_the_stores() {
     start_is_refused(&mut server, &[], "is outdated");
     start_is_refused(&mut server, &[on_etcd[0], "--etcd-prefix=/typo"], "etcd has no cluster under /typo");
     for name in ["b", "c"] {
+        for arguments in [&["backup", &file][..], &["backup", "-"], &["backup", &file, "--etcd-servers="]] {
+            refused(command(&server, arguments), "is outdated");
+        }
         visit(&mut server, &on_etcd, name);
     }
 

@@ -66,6 +66,38 @@ fn needed_files_come_from_the_backup() {
 }
 
 #[test]
+fn backup_keeps_each_intact_copy() {
+    let (mut server, before) = backed_up();
+    let (data, nightly, second) = (server.data(), beside(&server, "nightly.tar"), beside(&server, "second.tar"));
+    server.run();
+    create(&server, "one", "QQQQ:");
+    create(&server, "two", "ZZZZ:");
+    expect(&data, &["backup", &nightly], true, "Wrote and verified");
+    server.terminate();
+    let intact = fs::read(&nightly).unwrap();
+    flip(&server, "QQQQ:");
+    expect(&data, &["backup", &nightly], false, "configmaps/default/one is unreadable");
+    // Nothing is lost with a backup that lacks the object, or has the same damage.
+    for target in [&before, &second, &second] {
+        expect(&data, &["backup", target], true, "(1 unreadable)");
+    }
+
+    // The number of damaged objects stays the same.
+    server.set_arguments(&["--feature-gates=AllowUnsafeMalformedObjectDeletion=true"]);
+    server.run();
+    let unsafely = json!({"ignoreStoreReadErrorWithClusterBreakingPotential": true});
+    assert_eq!(server.request("DELETE", &format!("{CONFIGMAPS}/one"), Some(&unsafely)).status, 200);
+    server.terminate();
+    flip(&server, "ZZZZ:");
+    server.run();
+    expect(&data, &["backup", &second], false, "configmaps/default/two is unreadable");
+    server.terminate();
+    assert!(fs::read(&nightly).unwrap() == intact);
+    let repair = ["repair", &beside(&server, "new"), "--from-backup", &second];
+    expect(&data, &repair, true, "from backup: /registry/configmaps/default/two");
+}
+
+#[test]
 fn other_files_stop_nothing() {
     let (mut server, backup) = backed_up();
     let data = server.data();
