@@ -179,20 +179,12 @@ fn warn_of_replaced_keys(data_dir: &Path, in_use: &[(String, TrustedKeys)]) {
     }
 }
 
-/// Prints the old command line without its `--backup-url`, since the old server may still be using that.
+/// Prints the old command line, and one for a copy that runs while the old server does.
 fn say_how_to_start(record: &Record, data_dir: &Path) {
-    const URL: &str = "backup-url";
-    let flags = record.parsed();
-    let url = flags.text(URL);
-    say("Start the server with its old flags, after checking any addresses in them:");
-    if url.is_empty() {
-        return say(&format!("  kube-apiserver {}", command_line(record, data_dir)));
-    }
-    let drill =
-        flags.with_arguments(record.arguments().map(|(flag, value)| (flag, if flag == URL { "" } else { value })));
-    say(&format!("  kube-apiserver {}", command_line(&Record::of(&drill), data_dir)));
-    say("That command has continuous backup turned off, so it is safe for a drill.");
-    say(&format!("If the old server is gone for good, turn it on again: add --{URL}={url}"));
+    say("If the old server is gone for good, start this one with its old flags, after checking any addresses in them:");
+    say(&format!("  kube-apiserver {}", command_line(record, data_dir)));
+    say("For a drill, start it read-only instead. It then changes nothing, here or anywhere else:");
+    say(&format!("  kube-apiserver {}", command_line(&record.for_drill(), data_dir)));
 }
 
 pub(super) fn warning(text: &str) {

@@ -121,7 +121,12 @@ fn open_data_dir(config: &ServerConfig, environment: &Environment) -> Result<Opt
     let (data, store) = (&config.data_dir, config.data_dir.join(chain::stores::EMBEDDED));
     let acquire =
         || DataDirLock::acquire(data).with_context(|| format!("cannot open the store in {}", store.display()));
-    let probe = || writable_with_space(&store, true).context("--data-dir");
+    let probe = || if config.is_read_only { Ok(()) } else { writable_with_space(&store, true).context("--data-dir") };
+    anyhow::ensure!(
+        !config.is_read_only || config.storage.etcd.is_some() || storage::embedded::holds_store(&store),
+        "--read-only creates no store, and {} holds none; set --etcd-servers, or run `kube-apiserver restore` first",
+        data.display()
+    );
     let lock = config.storage.etcd.is_none().then(|| environment.effect(acquire, probe)).transpose()?.flatten();
     // An unfinished restore or migration is the better explanation of a missing store.
     let is_migrating = data.join(chain::stores::MIGRATING).exists();
@@ -141,7 +146,7 @@ fn certificates(config: &ServerConfig, environment: &Environment) -> Result<Pki>
     if !environment.is_dry_run() && !config.is_read_only {
         return Ok(Pki::ensure_with(&options)?);
     }
-    let (pki, errors) = Pki::inspect_with(&options);
+    let (pki, errors) = if config.is_read_only { Pki::read_only(&options) } else { Pki::inspect_with(&options) };
     for error in errors {
         environment.step::<()>(Err(error.into()))?;
     }
@@ -187,7 +192,7 @@ impl Instance {
         let service =
             ServiceAddress { services: assembled.services(), certificate: ServingAddresses::new(config.pki()) };
         // etcd may be down, and the server listens all the same.
-        if config.storage.etcd.is_none() {
+        if config.storage.etcd.is_none() && !config.is_read_only {
             service.certify_before_serving(&tls).await;
         }
         let prepared = assembled.prepare().await?;

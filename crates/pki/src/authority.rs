@@ -95,7 +95,7 @@ impl Authority {
         let renewal = renewed(&chain, key.as_ref(), pass.now)
             .and_then(|pem| Ok(pem.map(|pem| folder.write(&names.0, &pem)).transpose()?));
         match renewal {
-            Ok(Some(())) if pass.phase != Phase::DryRun => {
+            Ok(Some(())) if pass.writes() => {
                 tracing::info!(%path, "renewed the CA certificate with its existing key")
             }
             // A running server checks every minute, and has a metric for this.

@@ -146,8 +146,11 @@ impl Leaf {
         };
         let is_usable =
             stored.as_ref().is_some_and(|stored| (stored.not_before..=stored.not_after).contains(&pass.now));
+        if pass.phase == Phase::ReadOnly && is_usable {
+            return Ok(files);
+        }
         match issue() {
-            Ok(()) if pass.phase == Phase::DryRun => {
+            Ok(()) if !pass.writes() => {
                 return Ok(CertificateFiles { certificate: PathBuf::new(), key: PathBuf::new() });
             }
             Ok(()) if stored.is_some() => {

@@ -95,7 +95,17 @@ impl Pki {
     /// Returns what [`Pki::ensure_with`] would, and why it would fail, without writing anything. Files that it would
     /// generate have empty paths.
     pub fn inspect_with(options: &Options) -> (Self, Vec<PkiError>) {
-        match Self::ensure_in(options, Pass::now(Phase::DryRun)) {
+        Self::inspect_in(options, Phase::DryRun)
+    }
+
+    /// Like [`Pki::inspect_with`], for a read-only server. It takes valid certificates as they are, also those that
+    /// are due for renewal or lack this machine's names.
+    pub fn read_only(options: &Options) -> (Self, Vec<PkiError>) {
+        Self::inspect_in(options, Phase::ReadOnly)
+    }
+
+    fn inspect_in(options: &Options, phase: Phase) -> (Self, Vec<PkiError>) {
+        match Self::ensure_in(options, Pass::now(phase)) {
             Ok(pki) => (pki, Vec::new()),
             Err(error) => (Self::given_with(options), vec![error]),
         }

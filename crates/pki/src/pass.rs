@@ -16,6 +16,8 @@ pub(super) enum Phase {
     Start,
     /// Like `Start`, but nothing is written.
     DryRun,
+    /// Like `DryRun`, for a server that writes nothing: a valid certificate serves even if a start would issue it again.
+    ReadOnly,
     /// While serving: certificates are renewed, but files that someone removed or replaced are left alone.
     Running,
 }
@@ -35,11 +37,15 @@ impl Pass {
         Pass { phase, now: Timestamp::now().seconds().clamp(0, YEAR_9000) }
     }
 
+    pub(super) fn writes(self) -> bool {
+        matches!(self.phase, Phase::Start | Phase::Running)
+    }
+
     /// Opens a directory for generated files.
     pub(super) fn folder(self, path: &Path) -> Result<Folder, PkiError> {
         match self.phase {
             Phase::Start => Folder::open(path),
-            Phase::DryRun => Ok(Folder::dry_run(path)),
+            Phase::DryRun | Phase::ReadOnly => Ok(Folder::dry_run(path)),
             Phase::Running => Ok(Folder::existing(path)),
         }
     }

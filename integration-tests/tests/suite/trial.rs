@@ -18,7 +18,7 @@ fn failure(arguments: &str) -> String {
 #[test]
 fn mistaken_flags_are_explained() {
     for (arguments, expected) in [
-        ("--read-only", "--read-only needs --etcd-servers"),
+        ("--read-only", "--read-only creates no store"),
         ("--read-only --etcd-servers=unix://none:1", "--read-only generates no certificates"),
         ("migrate --to=etcd --read-only", "--read-only does not apply to migrate"),
         ("check --dry-runs", "--dry-runs needs --compare"),

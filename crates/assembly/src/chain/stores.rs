@@ -32,7 +32,7 @@ pub const MIGRATED: &str = "MIGRATED";
 pub struct Stores {
     /// The default store.
     pub main: Arc<dyn Store>,
-    /// The default store, if it is the embedded one.
+    /// The default store, if it is the embedded one and may be written.
     pub embedded: Option<Arc<Embedded>>,
     /// Per-resource stores and the storage encoding.
     pub placement: Placement,
@@ -89,6 +89,7 @@ impl Stores {
         }
         let cannot_open = || format!("cannot open the store in {}", dir.display());
         let store = match &storage.from_snapshot {
+            _ if config.is_read_only => Embedded::open_read_only(&dir).with_context(cannot_open)?,
             Some(snapshot) if !embedded::holds_store(&dir) => {
                 let why = || format!("--from-snapshot: cannot start from the snapshot {}", snapshot.display());
                 let store = Embedded::open(&dir, options).with_context(why)?;
@@ -105,6 +106,10 @@ impl Stores {
                 store.close().await;
                 return Err(error);
             }
+        }
+        if config.is_read_only {
+            let main = storage::read_only(store);
+            return Ok(Stores { main, embedded: None, placement: Placement::default(), others: Vec::new() });
         }
         if storage.encryption.is_some() {
             store.scrub_forks();

@@ -73,7 +73,7 @@ pub(super) fn validate(flags: &Parsed, findings: &mut Findings) {
     if flags.duration("backup-url-retention").positive() < Duration::from_secs(1) {
         findings.error("--backup-url-retention must be at least 1s");
     }
-    // An empty `--backup-url=` at the end of a command line turns it off, as a drill needs.
+    // An empty `--backup-url=` at the end of a command line turns it off.
     for flag in ["backup-recipient", "backup-url-interval", "backup-url-retention"] {
         if flags.is_given(flag) && !flags.is_given("backup-url") {
             findings.error(format!("--{flag} must be set with --backup-url"));

@@ -3,11 +3,13 @@
 use settings::selection::Selection;
 
 use super::{Findings, ServerConfig};
-use crate::flags::Parsed;
+use crate::{flags::Parsed, record::Record};
 
 /// The flags whose settings [`ServerConfig::into_read_only`] drops.
-const IGNORED: [&str; 8] = [
+const IGNORED: [&str; 10] = [
     "activity-report",
+    "backup-dir",
+    "backup-url",
     "controllers",
     "debug-socket-path",
     "manifests-dir",
@@ -21,9 +23,6 @@ pub(super) fn validate(flags: &Parsed, findings: &mut Findings) {
     if !flags.bool("read-only") {
         return;
     }
-    if flags.list("etcd-servers").is_empty() {
-        findings.error("--read-only needs --etcd-servers, because two servers cannot share the embedded store");
-    }
     for flag in IGNORED.into_iter().filter(|flag| flags.is_given(flag)) {
         findings.warnings.push(format!("--{flag} is ignored with --read-only"));
     }
@@ -31,6 +30,18 @@ pub(super) fn validate(flags: &Parsed, findings: &mut Findings) {
         findings
             .warnings
             .push("with --read-only, the audit log goes to standard output, not to --audit-log-path".to_owned());
+    }
+}
+
+impl Record {
+    /// Returns the command line of a read-only copy of the server. Unlike one that runs beside a live server, it does
+    /// not report to that server's audit webhook and trace collector.
+    #[must_use]
+    pub fn for_drill(&self) -> Self {
+        const LEFT_OUT: [&str; 4] = ["audit-webhook-", "backup-", "simulation-", "tracing-"];
+        let is_kept = |flag: &str| !IGNORED.contains(&flag) && !LEFT_OUT.iter().any(|start| flag.starts_with(start));
+        let kept = self.arguments().filter(|(flag, _)| is_kept(flag));
+        Record::of(&self.parsed().with_arguments(kept.chain([("read-only", "true")])))
     }
 }
 
@@ -45,6 +56,8 @@ impl ServerConfig {
         self.manifests_dir = None;
         self.recording.activity_report = None;
         self.debug_socket = None;
+        self.backups.schedule = None;
+        self.backups.continuous = None;
         // The kernel would give it a share of the live server's clients.
         self.serving.bind.share_port = false;
         // A peer would carry out the writes that are forwarded to it.

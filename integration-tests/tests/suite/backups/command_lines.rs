@@ -91,6 +91,48 @@ fn printed_command_needs_nothing_of_the_old_machine() {
     assert!(reply.text().contains("violates PodSecurity"), "{}", reply.text());
 }
 
+#[test]
+fn drill_serves_the_backup_and_changes_nothing() {
+    let mut live = Server::prepare();
+    let (dir, port) = (live.dir().to_owned(), free_port());
+    fs::write(dir.join("audit.yaml"), "---\n{apiVersion: audit.k8s.io/v1, kind: Policy, rules: [{level: Metadata}]}")
+        .unwrap();
+    let named = [("backup-dir", "backups"), ("audit-policy-file", "audit.yaml"), ("audit-log-path", "audit.log")];
+    let [schedule, policy, log] = named.map(|(flag, name)| format!("--{flag}={}", dir.join(name).display()));
+    let keys = encryption_flag(&dir);
+    live.set_arguments(&[&schedule, "--backup-interval=1s", &policy, &log, &keys, "--simulate-nodes=1"]);
+    live.run();
+    live.made(SECRETS, json!({"metadata": {"name": "password"}}));
+    run("backup", &dir.join("backup.tar"), &live.data(), &[]).unwrap();
+    live.terminate();
+    let said = run("restore", &dir.join("backup.tar"), &dir.join("drill"), &[]).unwrap();
+    let printed: Vec<_> = said.lines().filter_map(|line| line.strip_prefix("  kube-apiserver ")).collect();
+    let [after_loss, drill] = printed[..] else { panic!("{said}") };
+    assert!(after_loss.contains(&schedule) && !after_loss.contains("--read-only"), "{said}");
+
+    let before = tree(&dir);
+    // Another machine has other names.
+    let server = Started::by_shell(&dir, &format!("{drill} --secure-port={port} --tls-san=drill.test"));
+    let ask = |method: &str, path: &str, body: &str| {
+        send(port, method, path, "application/json", body.as_bytes()).unwrap().status
+    };
+    let (secret, map) = (format!("{SECRETS}/password"), r#"{"metadata": {"name": "a"}}"#);
+    assert_eq!([ask("GET", "/readyz", ""), ask("GET", &secret, ""), ask("GET", SECRETS, "")], [200; 3]);
+    assert_eq!([ask("POST", MAPS, map), ask("DELETE", &secret, "")], [403; 2]);
+    assert_eq!(ask("POST", &format!("{MAPS}?dryRun=All"), map), 201);
+    assert_eq!([ask("POST", "/debug/storage/fork", ""), ask("PUT", "/debug/storage/snapshot", "")], [404; 2]);
+    live.set_data(dir.join("drill"));
+    drop(server);
+    assert!(tree(&dir) == before);
+
+    // It does not read a store that is being written.
+    live.run();
+    let mut second = Server::prepare();
+    second.set_data(dir.join("drill"));
+    second.set_arguments(&["--read-only"]);
+    assert!(second.run_in_vain().contains("in use by another process"));
+}
+
 /// Returns the paths below a directory that do not belong to a user.
 fn foreign(dir: &Path, user: u32) -> Vec<PathBuf> {
     let paths = tree(dir).into_keys().chain([dir.to_owned()]);

@@ -34,11 +34,10 @@ fn restart_needs_no_base() {
     assert_eq!(remote.restored_maps(&[&revision]), ["a"]);
 
     let said = remote.command(&[&format!("--data-dir={}/drill", server.dir().display())]).unwrap();
-    let line = said.lines().find(|line| line.starts_with("  kube-apiserver ")).unwrap();
-    assert!(
-        line.contains("--event-ttl=7h") && line.contains("--backup-url= ") && !line.contains(&remote.url()),
-        "{line}"
-    );
+    let lines: Vec<_> = said.lines().filter(|line| line.starts_with("  kube-apiserver ")).collect();
+    let [after_loss, drill] = lines[..] else { panic!("{said}") };
+    assert!(after_loss.contains("--event-ttl=7h") && after_loss.contains(&remote.url()), "{said}");
+    assert!(drill.contains("--event-ttl=7h") && drill.contains("--read-only") && !drill.contains("--backup"), "{said}");
 }
 
 #[test]
