@@ -145,7 +145,6 @@ class Procedures:
         with cluster.stopped("ca", "front-proxy-ca", "sa"):
             for key in KEYS:
                 cluster.manual(f"rm data/pki/{key}.key")
-            cluster.sh("rm -f data/store/inventory")
         self.redo_after_ca()
         self.redo_after_sa()
         self.load.credentials["proxy"] = cluster.proxy()

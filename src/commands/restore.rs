@@ -11,19 +11,21 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, bail, ensure};
-use backup::{Existing, Keys, Restored, ScratchFile, TrustedKeys};
+use backup::{Existing, Keys, ReplacedKeys, Restored, ScratchFile, TrustedKeys};
 use configuration::{
     flags::{Flag, Parsed, ValueKind},
-    record::{Record, command_line},
+    record::{Record, command_line, shell_word},
 };
 use generic_server::logging::escaped;
-use pki::Revocations;
+use pki::{Revocations, RootKey};
 
 use super::{
     Command,
     backup::{list_files, say, summary, warn},
     interrupt, progress,
 };
+
+const REVIVE_KEYS: &str = "revive-keys";
 
 pub(super) const COMMAND: Command = Command {
     name: "restore",
@@ -42,6 +44,12 @@ pub(super) const COMMAND: Command = Command {
             ValueKind::Bool,
             "",
             "Restore into a directory that is not empty. The existing installation moves to replaced-TIME inside it.",
+        ),
+        Flag::new(
+            REVIVE_KEYS,
+            ValueKind::Bool,
+            "",
+            "With --force: take the backup's keys even if they have been replaced in the data directory since.",
         ),
         Flag::new("verify-only", ValueKind::Bool, "", "Verify and describe FILE without restoring it."),
         Flag::new("identity", ValueKind::StringArray, "", "File with the age private key of a backup. Repeatable."),
@@ -71,6 +79,7 @@ fn run(flags: &Parsed) -> Result<()> {
         "restore is for the embedded store. Restore without --etcd-servers and then run `kube-apiserver migrate`, or \
          use `etcdctl snapshot restore` for a snapshot of etcd"
     );
+    ensure!(flags.bool("force") || !flags.bool(REVIVE_KEYS), "--{REVIVE_KEYS} needs --force");
     let name = file.to_string_lossy();
     if name.contains("://") && !file.exists() {
         #[cfg(feature = "continuous-backup")]
@@ -122,18 +131,21 @@ fn restore_file(flags: &Parsed, file: &Path, name: &str, data_dir: &Path, later:
         let Keys::Wrong(why) = &verified.keys else { return Ok(()) };
         bail!("{name} does not restore the whole cluster: {why}");
     }
-    let existing = if flags.bool("force") { Existing::MoveAside } else { Existing::Refuse };
+    let choice = if flags.bool(REVIVE_KEYS) { ReplacedKeys::Revive } else { ReplacedKeys::StayReplaced };
+    let existing = if flags.bool("force") { Existing::MoveAside(choice) } else { Existing::Refuse };
     let Later { revocations, keys } = later.cloned().unwrap_or_default();
     let keys = [installed_keys(data_dir), keys].concat();
     let mut progress = interrupt::failing(progress)?;
     let restored = backup::restore_with_revocations(file, &verified, data_dir, existing, &revocations, &mut progress);
     drop(progress);
-    let (Restored { replaced, owner, record }, notes) = restored.with_context(|| format!("cannot restore {name}"))?;
+    let (Restored { replaced, owner, record, kept_keys }, notes) =
+        restored.with_context(|| format!("cannot restore {name}"))?;
     say(&format!("Restored into {}. The files belong to user ID {owner}.", data_dir.display()));
     notes.iter().for_each(|note| say(note));
     if later.is_none() && notes.is_empty() {
         say("If you revoked certificates after this backup, repeat those that `kube-apiserver revoke --list` lacks.");
     }
+    say_kept_keys(&kept_keys, flags);
     if let Some(replaced) = replaced {
         say(&format!("What it replaced is in {}; delete that when you no longer need it.", replaced.display()));
     }
@@ -150,9 +162,26 @@ fn restore_file(flags: &Parsed, file: &Path, name: &str, data_dir: &Path, later:
     }
     // A bare snapshot has no keys.
     if verified.manifest.is_some() {
-        warn_of_replaced_keys(data_dir, &keys);
+        warn_of_replaced_keys(data_dir, &keys, &kept_keys);
     }
     Ok(())
+}
+
+/// Names the keys that stay, and prints the command that takes the backup's.
+fn say_kept_keys(kept: &[&RootKey], flags: &Parsed) {
+    if kept.is_empty() {
+        return;
+    }
+    for key in kept {
+        say(&format!("Kept {}, because it has replaced the backup's key.", key.private));
+    }
+    say("Restored objects, such as token Secrets and caBundles, may depend on the old keys; renew them again.");
+    let given = flags.arguments().filter(|(flag, _)| !["force", REVIVE_KEYS].contains(flag));
+    let given: String = given.map(|(flag, value)| shell_word(format!("--{flag}={value}")) + " ").collect();
+    let file = shell_word(&flags.operands[0]);
+    say(&format!(
+        "To take the backup's keys all the same, run `kube-apiserver restore {file} {given}--force --{REVIVE_KEYS}`."
+    ));
 }
 
 /// Returns the keys that a restore into this directory replaces.
@@ -161,11 +190,10 @@ fn installed_keys(data_dir: &Path) -> Vec<(String, TrustedKeys)> {
     dirs.iter().flatten().map(|dir| (dir.display().to_string(), TrustedKeys::in_directory(dir))).collect()
 }
 
-/// Warns once of each restored key that is not the one that was in use. It is no error, because a restore is also how
-/// a replacement is undone.
-fn warn_of_replaced_keys(data_dir: &Path, in_use: &[(String, TrustedKeys)]) {
+/// Warns once of each restored key that is not the one that was in use.
+fn warn_of_replaced_keys(data_dir: &Path, in_use: &[(String, TrustedKeys)], kept: &[&RootKey]) {
     let restored = TrustedKeys::in_directory(data_dir);
-    let mut warned = BTreeSet::new();
+    let mut warned = BTreeSet::from_iter(kept.iter().map(|key| key.private));
     for (place, keys) in in_use {
         for name in restored.differing_from(keys) {
             if warned.insert(name) {

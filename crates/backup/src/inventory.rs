@@ -10,19 +10,20 @@ use std::{
 };
 
 use anyhow::Result;
-use pki::{ROOT_KEYS, RootKey};
+use pki::{KeyList, ROOT_KEYS, RootKey};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    STORE,
+    PKI, STORE,
     keys::{KeyFile, KeyPair},
 };
 
-/// Returns the fingerprints of the CAs of clients and front proxies that the store is known to have been served with.
+/// Returns fingerprints, among which are those of all CAs that the store is known to have been served with.
 pub fn recorded_authorities(data_dir: &Path) -> BTreeSet<String> {
-    let Inventory { keys, mut replaced, .. } = Inventory::load(data_dir);
-    replaced.extend(ROOT_KEYS.iter().filter(|key| key.is_ca()).filter_map(|key| keys.get(key.private).cloned()));
-    replaced
+    let inventory = Inventory::load(data_dir);
+    let mut all = inventory.replaced_keys(data_dir);
+    all.extend(ROOT_KEYS.iter().filter(|key| key.is_ca()).filter_map(|key| inventory.keys.get(key.private).cloned()));
+    all
 }
 
 /// The keys and files that a store was last served with.
@@ -38,6 +39,9 @@ pub(super) struct Inventory {
     /// The fingerprints of the replaced CAs of clients and front proxies.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     replaced: BTreeSet<String>,
+    /// The keys that were found to be replaced, which a save adds to [`KeyList::REPLACED`].
+    #[serde(skip)]
+    newly_replaced: BTreeSet<String>,
     /// The hashes of each flag's files.
     pub(super) files: BTreeMap<String, BTreeSet<String>>,
     /// Whether this was read from a file.
@@ -61,6 +65,10 @@ impl Inventory {
 
     /// Writes the inventory durably, unless it is unchanged.
     pub(super) fn save(&self, data_dir: &Path) -> Result<()> {
+        if !self.newly_replaced.is_empty() {
+            let listed = KeyList::REPLACED.load(data_dir).unwrap_or_default();
+            KeyList::REPLACED.save(data_dir, &(&listed | &self.newly_replaced))?;
+        }
         let json = serde_json::to_string_pretty(self)? + "\n";
         let text = format!("{}\n{json}", reload::hash(json.as_bytes()));
         Ok(pki::write_if_changed(&Self::path(data_dir), text.as_bytes())?)
@@ -75,11 +83,41 @@ impl Inventory {
 
     /// Notes that a key was replaced on purpose.
     pub(super) fn forget(&mut self, key: &RootKey) {
-        self.lost.remove(key.private);
+        let was_lost = self.lost.remove(key.private);
         let old = self.keys.remove(key.private);
+        if !was_lost {
+            self.newly_replaced.extend(old.clone());
+        }
         if key.is_ca() && !key.is_optional() {
             self.replaced.extend(old);
         }
+    }
+
+    /// Returns the keys that starts have found to be replaced. Earlier releases recorded only CAs, and only here.
+    pub(super) fn replaced_keys(&self, data_dir: &Path) -> BTreeSet<String> {
+        &self.replaced | &KeyList::REPLACED.load(data_dir).unwrap_or_default()
+    }
+
+    /// Returns whether the files that lack the store's key do so on purpose. No accident yields another valid key, or
+    /// takes just the two files of one.
+    pub(super) fn is_replaced(&self, pair: &KeyPair, are_others_intact: bool) -> bool {
+        match pair.private {
+            KeyFile::Missing => pair.is_absent() && are_others_intact,
+            _ => !self.lost.contains(pair.key.private),
+        }
+    }
+
+    /// Returns whether one of the store's keys is there, or all are deleted and the keys of issued certificates are not.
+    pub(super) fn are_others_intact(&self, pairs: &[KeyPair], data_dir: &Path) -> bool {
+        let mut files = fs::read_dir(data_dir.join(PKI)).into_iter().flatten().flatten().map(|entry| entry.path());
+        let is_root_key = |path: &Path| RootKey::all().any(|key| path.ends_with(key.private));
+        let is_leaf_key =
+            |path: PathBuf| path.extension().is_some_and(|it| it == "key") && path.is_file() && !is_root_key(&path);
+        pairs.iter().any(|pair| pair.private.fingerprint().is_some() && !self.is_lacking(pair))
+            || self.is_recorded
+                && self.lost.is_empty()
+                && pairs.iter().all(KeyPair::is_absent)
+                && files.any(is_leaf_key)
     }
 
     /// Returns the fingerprint that a key should have, if the store is known to have one.

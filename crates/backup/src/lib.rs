@@ -18,6 +18,7 @@ mod preflight;
 mod readable;
 mod references;
 mod repair;
+mod replaced_keys;
 mod required_store;
 mod restore;
 mod retention;
@@ -56,6 +57,7 @@ pub use pending::PendingFiles;
 use pki::Pki;
 pub use preflight::KeyReview;
 pub use repair::{OlderBackup, REPAIR_STAGING, Repair};
+pub use replaced_keys::ReplacedKeys;
 pub use required_store::require_store;
 pub use restore::{
     Existing, Restored, moved_aside_keys, refuse_interrupted_restore, restore_store, restore_with_revocations,

@@ -50,16 +50,16 @@ impl KeyReview {
         if !is_embedded {
             warn_of_published(config, &pairs);
         }
-        let has_own_key = pairs.iter().any(|pair| pair.private.fingerprint().is_some() && !known.is_lacking(pair));
+        let are_others_intact = known.are_others_intact(&pairs, data_dir);
         let mut next = known.clone();
         // Damage stops the start with an error of its own.
         for pair in pairs.iter().filter(|pair| pair.damage().is_none()) {
-            review(pair, &known, &mut next, has_own_key, data_dir);
+            review(pair, &known, &mut next, are_others_intact, data_dir);
         }
         let service_ca = KeyPair::service_ca(&contents);
         match service_ca.damage() {
             Some(why) => tracing::warn!("{why}, and {} depend on it; put it back from a backup", service_ca.key.signed),
-            None => review(&service_ca, &known, &mut next, has_own_key, data_dir),
+            None => review(&service_ca, &known, &mut next, are_others_intact, data_dir),
         }
         KeyReview((has_store && next != known).then_some(next))
     }
@@ -91,23 +91,18 @@ fn warn_of_published(config: &ServerConfig, pairs: &[KeyPair]) {
 }
 
 /// Warns of a key that is not the store's, and notes in `next` whether it was lost or replaced on purpose.
-fn review(pair: &KeyPair, known: &Inventory, next: &mut Inventory, has_own_key: bool, data_dir: &Path) {
+fn review(pair: &KeyPair, known: &Inventory, next: &mut Inventory, are_others_intact: bool, data_dir: &Path) {
     let (name, signed) = (pair.key.private, pair.key.signed);
     let (private, public) = (data_dir.join(name), data_dir.join(pair.key.public));
     let (private, public) = (private.display(), public.display());
     let Some(expected) = known.expected(pair) else { return };
-    // No accident yields another valid key, or takes just the two files of one.
-    let is_replaced = match pair.private {
-        KeyFile::Missing => pair.is_absent() && has_own_key,
-        _ => !known.lost.contains(name),
-    };
     if !known.is_lacking(pair) {
         next.lost.remove(name);
         if pair.key.is_ca() && pair.public == KeyFile::Missing {
             let maker = if pair.key.is_optional() { "the certificate command" } else { "a start" };
             tracing::warn!("{public} is missing; {maker} makes it anew from its key. If you provided it, put it back");
         }
-    } else if is_replaced {
+    } else if known.is_replaced(pair, are_others_intact) {
         next.forget(pair.key);
         tracing::warn!(
             "{private} was replaced or removed since the last start, and {signed} depend on the old key. If that is \

@@ -18,7 +18,7 @@ use std::{
 use anyhow::{Context as _, Result, bail, ensure};
 use configuration::record::{CERTIFICATE_FILES, RECORD, Record};
 use jiff::Timestamp;
-use pki::{DataDirLock, Revocations};
+use pki::{DataDirLock, Revocations, RootKey};
 use platform::owner::Owner;
 use storage::{
     Store as _,
@@ -30,7 +30,9 @@ use super::{
     archive::{self, Contents, Manifest},
     cannot, check_space,
     files::FLAG_FILES,
-    parent, references, revocations, sync_dir,
+    parent, references,
+    replaced_keys::{self, ReplacedKeys},
+    revocations, sync_dir,
 };
 
 const STAGING: &str = "restore.partial";
@@ -44,7 +46,7 @@ pub enum Existing {
     /// Fail, and change nothing.
     Refuse,
     /// Keep it under another name.
-    MoveAside,
+    MoveAside(ReplacedKeys),
 }
 
 /// The outcome of a restore.
@@ -55,6 +57,8 @@ pub struct Restored {
     pub owner: u32,
     /// The command line of the restored server, unless the file was a bare snapshot or lacks the flags.
     pub record: Option<Record>,
+    /// The keys of the old installation that stay, because they have replaced the backup's.
+    pub kept_keys: Vec<&'static RootKey>,
 }
 
 /// Fails if a restore or a repair has left the data directory without a store, where a server would begin an empty cluster.
@@ -114,8 +118,9 @@ pub fn restore_with_revocations(
     if existing == Existing::Refuse && !is_interrupted(data_dir) {
         refuse_used(data_dir, if is_disk_empty { &["lost+found", STORE] } else { &["lost+found"] })?;
     }
+    let keys = if let Existing::MoveAside(keys) = existing { keys } else { ReplacedKeys::StayReplaced };
     let mut job =
-        Job { file, verified, data_dir, disk, later, notes: Vec::new(), moved: Vec::new(), asides: Vec::new() };
+        Job { file, verified, data_dir, disk, later, keys, notes: Vec::new(), moved: Vec::new(), asides: Vec::new() };
     let (staging, was_interrupted) = (data_dir.join(STAGING), is_interrupted(data_dir));
     let restored = job.run(owner, &missing, observe);
     let is_consistent = restored.is_ok() || (job.undo() && !was_interrupted);
@@ -158,6 +163,7 @@ struct Job<'a> {
     /// The store's directory, if it is on a disk of its own.
     disk: Option<&'a Path>,
     later: &'a Revocations,
+    keys: ReplacedKeys,
     /// What became of revocations.
     notes: Vec<String>,
     /// The renames so far.
@@ -168,6 +174,7 @@ struct Job<'a> {
 
 impl Job<'_> {
     fn run(&mut self, owner: Option<Owner>, created: &[&Path], observe: Observer<'_>) -> Result<Restored> {
+        let aside = moved_aside_keys(self.data_dir).filter(|_| !self.data_dir.join(PKI).exists());
         let staging = self.data_dir.join(STAGING);
         let new = staging.join("new");
         let store = self.disk.map_or_else(|| new.join(STORE), |disk| disk.join(STAGING));
@@ -193,9 +200,11 @@ impl Job<'_> {
         create_store(self.file, &store, observe)?;
         sync_tree(&store)?;
         let record = self.write_files(&new, observe)?;
+        let mut kept_keys = Vec::new();
         // A bare snapshot leaves `pki/` in place.
         if self.verified.manifest.is_some() {
             self.notes = revocations::carry_over(self.data_dir, &new, self.later)?;
+            kept_keys = replaced_keys::carry_over(aside.as_deref().unwrap_or(self.data_dir), &new, self.keys)?;
         }
         if let Some(record) = &record {
             // The store keeps a copy, wherever it is.
@@ -211,7 +220,7 @@ impl Job<'_> {
             // The link only shows the way.
             let _ = symlink(on_disk, in_data_dir.join(STORE));
         }
-        Ok(Restored { replaced: self.asides.last().cloned(), owner, record })
+        Ok(Restored { replaced: self.asides.last().cloned(), owner, record, kept_keys })
     }
 
     /// Writes a backup's keys and configuration files, and returns its command line.

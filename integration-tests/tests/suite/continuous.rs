@@ -175,7 +175,8 @@ fn restore_of_an_earlier_time_warns_of_replaced_keys() {
     let output = restore(&server.dir().join("empty"), &[&at]);
     assert_eq!(warned_keys(&output), ["ca.key"], "{output}");
     assert_has(&output, "what the newest state of generation");
-    let output = restore(&server.data(), &[&at, "--force"]);
+    assert_has(&restore(&server.data(), &[&at, "--force"]), "Kept pki/ca.key");
+    let output = restore(&server.data(), &[&at, "--force", "--revive-keys"]);
     assert_eq!(warned_keys(&output), ["ca.key"], "{output}");
     assert_has(&output, &format!("what {} had", server.data().display()));
 }

@@ -9,6 +9,12 @@ const MAP: &str = "/api/v1/namespaces/kube-system/configmaps/extension-apiserver
 const CLIENTS: &str = "client-ca-file";
 const PROXIES: &str = "requestheader-client-ca-file";
 const STEP: &str = "kubectl -n kube-system delete configmap extension-apiserver-authentication";
+const PAIRS: [[&str; 2]; 4] = [
+    ["ca.key", "ca.crt"],
+    ["front-proxy-ca.key", "front-proxy-ca.crt"],
+    ["sa.key", "sa.pub"],
+    ["service-ca.key", "service-ca.crt"],
+];
 
 fn path(server: &Server, name: &str) -> String {
     server.data().join("pki").join(name).display().to_string()
@@ -131,7 +137,7 @@ fn restored_store_loses_the_replaced_ca() {
     assert!(command(&server, &["backup", &backup]).0);
     let restore = |server: &mut Server| {
         server.terminate();
-        assert!(command(server, &["restore", &backup, "--force"]).0);
+        assert!(command(server, &["restore", &backup, "--force", "--revive-keys"]).0);
     };
     restore(&mut server);
     delete(&mut server, &["ca.crt", "ca.key"]);
@@ -151,7 +157,7 @@ pub(crate) fn warned_keys(output: &str) -> Vec<&str> {
 /// Restores over the stopped server's directory, and checks which keys it warns of.
 #[track_caller]
 fn assert_restore_warns(server: &Server, backup: &str, expected: &[&str]) {
-    let (is_restored, output) = command(server, &["restore", backup, "--force"]);
+    let (is_restored, output) = command(server, &["restore", backup, "--force", "--revive-keys"]);
     assert!(is_restored, "{output}");
     assert_eq!(warned_keys(&output), expected, "{output}");
 }
@@ -163,12 +169,7 @@ fn restore_warns_of_replaced_keys() {
     let issue = |server: &Server| assert!(command(server, &["certificate", "--service=a", "--secret=a"]).0);
     issue(&server);
     assert!(command(&server, &["backup", &backup]).0);
-    for pair in [
-        ["ca.key", "ca.crt"],
-        ["front-proxy-ca.key", "front-proxy-ca.crt"],
-        ["service-ca.key", "service-ca.crt"],
-        ["sa.key", "sa.pub"],
-    ] {
+    for pair in PAIRS {
         delete(&mut server, &pair);
         server.run();
         issue(&server);
@@ -185,6 +186,81 @@ fn restore_warns_of_replaced_keys() {
     assert_restore_warns(&server, &backup, &["sa.key"]);
     fs::remove_dir_all(server.data()).unwrap();
     assert_restore_warns(&server, &backup, &[]);
+}
+
+/// Runs the server until it has all four keys, and its store knows them. Returns them.
+fn settle_keys(server: &mut Server) -> [String; 4] {
+    server.run();
+    assert!(command(server, &["certificate", "--service=a", "--secret=a"]).0);
+    let inventory = || fs::read_to_string(server.data().join("store/inventory")).unwrap_or_default();
+    let has_token_key = || inventory().contains("pki/sa.key") && fs::exists(path(server, "sa.key")).unwrap();
+    server.in_the_end("the token key is made", has_token_key);
+    server.terminate();
+    PAIRS.map(|[private, _]| read(server, private))
+}
+
+/// Restores over the stopped server's directory. Returns the output, and which of the backup's keys are back.
+fn revived(server: &Server, backup: &str, saved: &[String; 4]) -> (String, [bool; 4]) {
+    let (is_restored, output) = command(server, &["restore", backup, "--force"]);
+    assert!(is_restored, "{output}");
+    (output, std::array::from_fn(|index| read(server, PAIRS[index][0]) == saved[index]))
+}
+
+#[test]
+fn restore_keeps_the_keys_that_replaced_the_backups() {
+    let mut server = Server::prepare();
+    let backup = server.dir().join("old backup.tar").display().to_string();
+    let saved = settle_keys(&mut server);
+    assert!(command(&server, &["backup", &backup]).0);
+    // Each key alone and all at once, with and without a start after the deletion.
+    for (index, replaced) in [0b0001, 0b0010, 0b0100, 0b1000, 0b1111, 0b1111].into_iter().enumerate() {
+        let stays: [bool; 4] = std::array::from_fn(|key| replaced >> key & 1 == 0);
+        PAIRS.iter().zip(stays).filter(|(_, stays)| !stays).for_each(|(pair, _)| delete(&mut server, pair));
+        let in_use = (index != 1 && index != 5).then(|| settle_keys(&mut server));
+        if index == 2 {
+            fs::remove_dir_all(server.data().join("store")).unwrap();
+        }
+        assert_eq!(revived(&server, &backup, &saved).1, stays, "{replaced:b}");
+        let (output, again) = revived(&server, &backup, &saved);
+        assert!(again == stays && warned_keys(&output).is_empty(), "{replaced:b}: {output}");
+
+        server.run();
+        assert_published(&server, CLIENTS, &[&read(&server, "ca.crt")]);
+        assert_published(&server, PROXIES, &[&read(&server, "front-proxy-ca.crt")]);
+        assert!(!server.log().contains("depend on the old key"), "{}", server.log());
+        server.terminate();
+        assert!(in_use.is_none_or(|keys| keys == PAIRS.map(|[private, _]| read(&server, private))));
+
+        let printed = output.split('`').find_map(|part| part.strip_prefix("kube-apiserver restore ")).expect(&output);
+        let ran = isolated("sh").arg("-c").arg(format!("\"$0\" restore {printed}")).arg(binary()).output().unwrap();
+        assert!(ran.status.success(), "{ran:?}");
+        assert!(settle_keys(&mut server) == saved);
+    }
+}
+
+#[test]
+fn fresh_keys_and_stand_ins_give_way() {
+    let (mut server, mut fresh) = (Server::prepare(), Server::prepare());
+    let backup = server.dir().join("backup.tar").display().to_string();
+    let saved = settle_keys(&mut server);
+    assert!(command(&server, &["backup", &backup]).0);
+    settle_keys(&mut fresh);
+    assert_eq!(revived(&fresh, &backup, &saved).1, [true; 4]);
+
+    // A replacement that was undone does not count either.
+    delete(&mut server, &PAIRS[2]);
+    settle_keys(&mut server);
+    fs::write(path(&server, "sa.key"), &saved[2]).unwrap();
+    settle_keys(&mut server);
+    delete(&mut server, &["sa.key"]);
+    assert!(settle_keys(&mut server) != saved);
+    assert_eq!(revived(&server, &backup, &saved).1, [true; 4]);
+
+    settle_keys(&mut server);
+    fs::remove_dir_all(server.data().join("pki")).unwrap();
+    server.run();
+    server.terminate();
+    assert_eq!(revived(&server, &backup, &saved).1, [true; 4]);
 }
 
 #[test]

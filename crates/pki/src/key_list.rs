@@ -1,0 +1,32 @@
+//! Files in `pki/` that remember earlier root keys. They outlive the store, and are a part of every backup.
+
+use std::{collections::BTreeSet, fs, path::Path};
+
+use super::store::{PkiError, write_if_changed};
+
+/// A file with the fingerprint of one key on each line.
+#[derive(Clone, Copy, Debug)]
+pub struct KeyList(&'static str);
+
+impl KeyList {
+    /// The keys that were replaced on purpose.
+    pub const REPLACED: Self = KeyList("pki/replaced-keys");
+
+    /// Reads the list. Returns `None` if it is missing or cannot be read.
+    pub fn load(self, data_dir: &Path) -> Option<BTreeSet<String>> {
+        let content = fs::read(data_dir.join(self.0)).ok()?;
+        Some(String::from_utf8_lossy(&content).lines().map(str::to_owned).collect())
+    }
+
+    /// Writes the list durably, unless it is unchanged. An empty one creates no file.
+    ///
+    /// # Errors
+    /// The file cannot be written.
+    pub fn save(self, data_dir: &Path, keys: &BTreeSet<String>) -> Result<(), PkiError> {
+        let path = data_dir.join(self.0);
+        if keys.is_empty() && !path.exists() {
+            return Ok(());
+        }
+        write_if_changed(&path, keys.iter().flat_map(|key| [key.as_str(), "\n"]).collect::<String>().as_bytes())
+    }
+}
