@@ -18,7 +18,6 @@ from .load import CALLS, PARTIES, Credential, Load
 
 KEYS = ["ca", "sa", "front-proxy-ca", "service-ca"]
 NAMES = [*(f"{verb}-{key}" for key in KEYS[1:] for verb in ("rotate", "replace")), "replace-ca", "replace-all"]
-DELETE_CONFIG_MAP = "delete configmap"
 
 
 class Procedures:
@@ -49,7 +48,6 @@ class Procedures:
         """Follows the steps after the start with a new CA."""
         cluster = self.cluster
         self.await_failure("admin at write")
-        cluster.manual(DELETE_CONFIG_MAP)
         cluster.issue_kubeconfigs()
         cluster.leave_node()
         cluster.join_node()
@@ -92,7 +90,6 @@ class Procedures:
         with self.cluster.stopped("front-proxy-ca"):
             self.cluster.manual("rm data/pki/front-proxy-ca.key")
         self.await_failure("proxy at server")
-        self.cluster.manual(DELETE_CONFIG_MAP)
         self.load.credentials["proxy"] = self.cluster.proxy()
 
     def rotate_front_proxy_ca(self) -> None:
@@ -106,7 +103,6 @@ class Procedures:
         self.load.credentials["proxy"] = cluster.proxy()
         cluster.manual("cp new-proxy.crt")
         cluster.restart_servers("front-proxy-ca")
-        cluster.manual(DELETE_CONFIG_MAP)
 
     def make_service_ca(self) -> None:
         """Follows the steps that the replacement and the rotation of the CA for Services share."""

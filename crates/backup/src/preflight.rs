@@ -1,6 +1,6 @@
 //! Notices the keys that a data directory has lost, before a start would make them anew.
 
-use std::{collections::BTreeMap, path::Path};
+use std::path::Path;
 
 use configuration::{
     config::ServerConfig,
@@ -47,9 +47,6 @@ impl KeyReview {
                 names.join(", ")
             );
         }
-        if !is_embedded {
-            warn_of_published(config, &pairs);
-        }
         let are_others_intact = known.are_others_intact(&pairs, data_dir);
         let mut next = known.clone();
         // Damage stops the start with an error of its own.
@@ -68,24 +65,6 @@ impl KeyReview {
     pub fn save(self, data_dir: &Path) {
         if let Some(inventory) = self.0 {
             inventory.save_or_warn(data_dir);
-        }
-    }
-}
-
-/// Warns of each CA that was replaced on etcd. It stays published, because another replica may still need it.
-fn warn_of_published(config: &ServerConfig, pairs: &[KeyPair]) {
-    // Without an inventory, the last start's flags tell a deleted CA from one that was never made.
-    let last = Record::read(&config.data_dir).ok().flatten();
-    let used = last.map(|last| KeyPair::needed(&last.parsed(), &BTreeMap::new())).unwrap_or_default();
-    for pair in pairs.iter().filter(|pair| pair.key.is_ca() && pair.damage().is_none()) {
-        let is_deleted = pair.is_absent() && used.iter().any(|old| old.key.private == pair.key.private);
-        if is_deleted || pair.key.has_another_issued(&config.pki()) {
-            tracing::warn!(
-                "{} was replaced or removed, but aggregated servers still trust the old CA. Once every replica runs \
-                 with the new one, run `kubectl -n kube-system delete configmap extension-apiserver-authentication`; \
-                 the servers create it anew",
-                config.data_dir.join(pair.key.private).display()
-            );
         }
     }
 }

@@ -11,6 +11,8 @@ pub struct KeyList(&'static str);
 impl KeyList {
     /// The keys that were replaced on purpose.
     pub const REPLACED: Self = KeyList("pki/replaced-keys");
+    /// The directory's CAs that a server on etcd has published to aggregated servers, and has not withdrawn.
+    pub const PUBLISHED: Self = KeyList("pki/published-keys");
 
     /// Reads the list. Returns `None` if it is missing or cannot be read.
     pub fn load(self, data_dir: &Path) -> Option<BTreeSet<String>> {

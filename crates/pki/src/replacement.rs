@@ -3,11 +3,10 @@
 use std::path::Path;
 
 use generic_server::transport::CertificateFiles;
-use x509::pem::Pem;
 
 use super::{
     FRONT_PROXY_CLIENT, KUBELET_CLIENT, Options, PkiError, RootKey,
-    authority::{self, Authority, has_signed},
+    authority::{self, Authority},
     folder, given_serving_certificate,
     pass::{Pass, Phase},
     root_keys::Role,
@@ -53,13 +52,5 @@ impl RootKey {
         issued
             .map(|stem| CertificateFiles { certificate: stem.with_extension("crt"), key: stem.with_extension("key") })
             .collect()
-    }
-
-    /// Returns whether the [`RootKey::issued_files`] on the disk are all from another CA than the present one.
-    pub fn has_another_issued(&self, options: &Options) -> bool {
-        let read = |path: &Path| Pem::parse(&std::fs::read(path).ok()?).certificates().next().map(<[u8]>::to_vec);
-        let Some(ca) = read(&options.data_dir.join(self.public)) else { return false };
-        let issued: Vec<_> = self.issued_files(options).iter().filter_map(|files| read(&files.certificate)).collect();
-        !issued.is_empty() && !issued.iter().any(|certificate| has_signed(&ca, certificate))
     }
 }

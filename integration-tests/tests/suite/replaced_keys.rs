@@ -308,36 +308,43 @@ fn upgrade_withdraws_a_known_ca_and_warns_of_others() {
 
 #[test]
 #[ignore = "needs etcd"]
-fn replica_only_warns() {
-    let (etcd, mut server) = (Etcd::start(), Server::prepare());
-    let flags = [
-        format!("--etcd-servers={}", etcd.url()),
-        format!("--kubelet-certificate-authority={}", path(&server, "ca.crt")),
-    ];
-    let warnings = |server: &mut Server, flags: &[String]| {
-        run_with(server, flags);
-        let log = server.log();
-        let is_warned = |text| log.lines().any(|line| line.contains(text) && line.contains(STEP));
-        ["was replaced or removed", "a CA that this server does not"].map(is_warned)
+fn replica_withdraws_its_own_predecessor_once() {
+    let (etcd, mut first, mut second, mut other) =
+        (Etcd::start(), Server::prepare(), Server::prepare(), Server::prepare());
+    let flags = [format!("--etcd-servers={}", etcd.url())];
+    let copy_ca = |from: &Server, to: &Server| {
+        fs::create_dir_all(to.data().join("pki")).unwrap();
+        ["ca.crt", "ca.key"].iter().for_each(|name| fs::write(path(to, name), read(from, name)).unwrap());
     };
-    assert_eq!(warnings(&mut server, &flags[..1]), [false, false]);
-    let old = ["ca.crt", "ca.key"].map(|name| (name, read(&server, name)));
-    delete(&mut server, &["ca.crt", "ca.key"]);
-    assert_eq!(warnings(&mut server, &flags), [true, true]);
-    assert_published(&server, CLIENTS, &[&old[0].1, &read(&server, "ca.crt")]);
-    // Every start warns while the old CA is published, as it is again after a restore of etcd.
-    assert_eq!(warnings(&mut server, &flags), [false, true]);
+    run_with(&mut other, &flags);
+    other.terminate();
+    run_with(&mut first, &flags);
+    copy_ca(&first, &second);
+    run_with(&mut second, &flags);
+    let (old, foreign) = (read(&first, "ca.crt"), read(&other, "ca.crt"));
 
-    // The other replicas get a copy of the new pair.
-    server.terminate();
-    for (name, content) in &old {
-        fs::write(path(&server, name), content).unwrap();
-    }
-    assert_eq!(warnings(&mut server, &flags), [true, true]);
-    assert_eq!(server.request("DELETE", MAP, None).status, 200);
-    server.in_the_end("it is created anew", || server.request("GET", MAP, None).status == 200);
-    assert_published(&server, CLIENTS, &[&old[0].1]);
-    assert_eq!(warnings(&mut server, &flags), [false, false]);
+    // A start that fails after it has made the new key must not lose the removal.
+    delete(&mut first, &["ca.crt", "ca.key", "front-proxy-ca.crt", "front-proxy-ca.key"]);
+    let taken = std::net::TcpListener::bind(("127.0.0.1", first.port())).unwrap();
+    assert!(first.run_in_vain().contains("cannot listen"));
+    drop(taken);
+    first.run();
+    let new = read(&first, "ca.crt");
+    let map = |server: &Server| server.request("GET", MAP, None).json();
+    first.in_the_end("the second replica publishes it again", || {
+        map(&first)["data"][CLIENTS].as_str().is_some_and(|bundle| bundle.contains(&old))
+    });
+    let proxies = [&first, &second, &other].map(|server| read(server, "front-proxy-ca.crt"));
+    assert_published(&first, PROXIES, &proxies.each_ref().map(String::as_str));
+    second.terminate();
+    let before = map(&first);
+    run_with(&mut first, &flags);
+    assert_eq!(map(&first), before);
+    assert!(first.log().contains(STEP), "{}", first.log());
+
+    copy_ca(&first, &second);
+    second.run();
+    assert_published(&second, CLIENTS, &[&foreign, &new]);
 }
 
 #[test]

@@ -86,15 +86,24 @@ pub(crate) fn authorities(
     Authorities::follow((&pki.client_ca, &pki.front_proxy_ca), trust, cancel, environment)
 }
 
-/// Returns the CAs in the data directory, if the server may withdraw their predecessors from aggregated servers. On
-/// etcd, another replica may still need those.
+/// Returns the CAs in the data directory, whose predecessors the server withdraws from aggregated servers.
 pub(super) fn own_authorities(config: &ServerConfig, environment: &Environment) -> Option<OwnAuthorities> {
-    if config.storage.etcd.is_some() || environment.is_dry_run() {
+    if environment.is_dry_run() {
         return None;
     }
     let certificates = ROOT_KEYS.iter().filter(|key| key.is_ca()).map(|key| config.data_dir.join(key.public));
     let files: Vec<_> = certificates.filter_map(|path| std::fs::read(path).ok()).collect();
-    Some(OwnAuthorities::new(&files, backup::recorded_authorities(&config.data_dir)))
+    let (data_dir, recorded) = (config.data_dir.clone(), backup::recorded_authorities(&config.data_dir));
+    if config.storage.etcd.is_none() {
+        return Some(OwnAuthorities::new(&files, recorded));
+    }
+    let published = pki::KeyList::PUBLISHED.load(&data_dir).unwrap_or(recorded);
+    Some(OwnAuthorities::of_replica(&files, published, move |keys| {
+        // A replica's directory may be read-only. A start then warns of a CA that stays published.
+        if let Err(error) = pki::KeyList::PUBLISHED.save(&data_dir, keys) {
+            tracing::debug!(%error, "cannot record the published CAs");
+        }
+    }))
 }
 
 /// Returns the host and port at which clients reach this server: from the flags, or else the listening `address`.

@@ -2,15 +2,11 @@
 //! proxy CAs, and the user identity headers. All API servers merge it into the ConfigMap
 //! `kube-system/extension-apiserver-authentication`, preserving each other's entries except for expired certificates.
 //!
-//! Differs: a server that has its store to itself also withdraws its own CAs once they are replaced.
+//! Differs: a server also withdraws its own CAs once they are replaced.
 
 mod own_authorities;
 
-use std::{
-    collections::{BTreeSet, HashSet},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use apimachinery::{
     Str, Value,
@@ -75,8 +71,7 @@ async fn keep(
     let place = Scope::Object { namespace: Some(Str::new_static(NAMESPACE)), name: Str::new_static(NAME) };
     let mut changes = config_maps.cache().follow(place, Arc::new(Everything));
     let mut is_synced = false;
-    // On a shared store, the CA may be another replica's, so each start only warns.
-    let mut should_warn = own.is_none();
+    let mut should_warn = true;
     loop {
         tokio::select! {
             () = cx.cancelled() => return Ok(()),
@@ -89,11 +84,15 @@ async fn keep(
         }
         let current = trust.borrow_and_update().clone();
         if std::mem::take(&mut should_warn)
+            && let Some(own) = &own
             && let Some(config_map) = published(&config_maps)?
         {
-            own_authorities::warn_of_others(&config_map, &current, &BTreeSet::new());
+            own.warn_at_start(&config_map, &current);
         }
-        publish(&config_maps, &current, own.as_ref()).await?;
+        let is_published = publish(&config_maps, &current, own.as_ref()).await?;
+        if is_published && let Some(own) = own.clone() {
+            tokio::task::spawn_blocking(move || own.note_withdrawn(&current)).await.map_err(Status::internal_error)?;
+        }
         cx.ready();
     }
 }
@@ -104,18 +103,20 @@ fn published(config_maps: &Registry) -> Result<Option<Value>, Status> {
     object.map(|object| config_maps.decode(&object.json())).transpose()
 }
 
+/// Returns `false` if another server came first. An event then follows.
 async fn publish(
     config_maps: &Arc<Registry>,
     trust: &ClusterAuthenticationInfo,
     own: Option<&OwnAuthorities>,
-) -> TaskResult {
+) -> Result<bool, Status> {
     let now = Timestamp::now().seconds();
-    let updated = |config_map: &Value| -> Result<Value, String> {
+    let updated = |config_map: &Value| -> Result<Value, Status> {
         let mut config_map = config_map.clone();
         if let Some(own) = own {
             own.withdraw_replaced(&mut config_map, trust);
         }
-        let data = trust.joined(config_map.at(&["data"]).unwrap_or(&Value::Null), now)?;
+        let data =
+            trust.joined(config_map.at(&["data"]).unwrap_or(&Value::Null), now).map_err(Status::internal_error)?;
         config_map.set(&["data"], data);
         Ok(config_map)
     };
@@ -125,25 +126,24 @@ async fn publish(
             "metadata" => object! { "name" => NAME, "namespace" => NAMESPACE },
         };
         return match config_maps.create_as_server(updated(&config_map)?).await {
-            Ok(_) => Ok(()),
-            Err(status) if status.is_already_exists() => Ok(()), // another server won; an event follows
-            Err(status) => Err(status.into()),
+            Ok(_) => Ok(true),
+            Err(status) if status.is_already_exists() => Ok(false),
+            Err(status) => Err(status),
         };
     };
     let next = updated(&current)?;
     if next == current {
-        return Ok(());
+        return Ok(true);
     }
-    let edit = |config_map: &Value| updated(config_map).map_err(Status::internal_error);
-    match config_maps.edit(NAMESPACE, NAME, "", edit).await {
+    match config_maps.edit(NAMESPACE, NAME, "", updated).await {
         Ok(_) => {
             if let Some(own) = own {
                 own.report(&current, &next, trust);
             }
-            Ok(())
+            Ok(true)
         }
-        Err(status) if status.is_not_found() => Ok(()), // concurrently deleted; an event follows too
-        Err(status) => Err(status.into()),
+        Err(status) if status.is_not_found() => Ok(false),
+        Err(status) => Err(status),
     }
 }
 

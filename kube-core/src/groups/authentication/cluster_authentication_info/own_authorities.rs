@@ -2,8 +2,14 @@
 //!
 //! An annotation of the ConfigMap lists the keys of the CAs that the data directory had. One write removes a CA and its
 //! entry in that list, so no crash or restore separates the two, and a CA that someone adds again stays.
+//!
+//! Replicas share the ConfigMap, so each keeps its own list in its data directory, and shortens it after the write. A
+//! replica that still trusts the CA publishes it again, and removes it when it is replaced there too.
 
-use std::collections::BTreeSet;
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, Mutex, PoisonError},
+};
 
 use apimachinery::Value;
 use x509::pem::{Pem, encode_certificate};
@@ -14,28 +20,65 @@ use super::{CLIENT_CA, ClusterAuthenticationInfo, NAME, NAMESPACE, PROXY_CA};
 /// The annotation with the fingerprints, which commas separate.
 const ANNOTATION: [&str; 3] = ["metadata", "annotations", "kube-apiserver/own-ca-keys"];
 
-/// The CAs in the data directory of a server that shares its store with no other.
-#[derive(Clone, Debug)]
+/// Writes a replica's list. It may block.
+type SaveList = dyn Fn(&BTreeSet<String>) + Send + Sync;
+
+/// The CAs in the data directory of a server.
+#[derive(Clone)]
 pub struct OwnAuthorities {
     current: BTreeSet<String>,
-    /// Stands in for the annotation in a ConfigMap that lacks it, as those of earlier releases do.
-    recorded: BTreeSet<String>,
+    /// A replica's list. For another server, it stands in for the annotation in a ConfigMap that lacks it, as those of
+    /// earlier releases do.
+    recorded: Arc<Mutex<BTreeSet<String>>>,
+    /// Set for a replica.
+    save: Option<Arc<SaveList>>,
 }
 
 impl OwnAuthorities {
     /// Takes the content of the CAs' certificate files, and the fingerprints of the CAs that the store is known to
     /// have been served with. A fingerprint is the `reload::hash` of a public key in PKIX.
     pub fn new(files: &[Vec<u8>], recorded: BTreeSet<String>) -> Self {
-        OwnAuthorities { current: files.iter().flat_map(|pem| fingerprints(pem)).collect(), recorded }
+        let current = files.iter().flat_map(|pem| fingerprints(pem)).collect();
+        OwnAuthorities { current, recorded: Arc::new(Mutex::new(recorded)), save: None }
+    }
+
+    /// Like [`OwnAuthorities::new`], for a server that shares its store. `published` is what `save` last got.
+    pub fn of_replica(
+        files: &[Vec<u8>],
+        published: BTreeSet<String>,
+        save: impl Fn(&BTreeSet<String>) + Send + Sync + 'static,
+    ) -> Self {
+        OwnAuthorities { save: Some(Arc::new(save)), ..Self::new(files, published) }
+    }
+
+    fn is_replica(&self) -> bool {
+        self.save.is_some()
+    }
+
+    fn listed(&self, config_map: &Value) -> BTreeSet<String> {
+        match config_map.str_at(&ANNOTATION).filter(|_| !self.is_replica()) {
+            Some(list) => list.split(',').map(str::to_owned).collect(),
+            None => self.recorded.lock().unwrap_or_else(PoisonError::into_inner).clone(),
+        }
+    }
+
+    /// Returns the list without the CAs that a write withdraws.
+    fn remaining(&self, listed: &BTreeSet<String>, trust: &ClusterAuthenticationInfo) -> BTreeSet<String> {
+        &self.current | &(listed & &keys_in([&trust.client_ca, &trust.proxy_ca].map(String::as_str)))
+    }
+
+    /// Updates a replica's list, once the ConfigMap lacks its replaced CAs. Blocks.
+    pub(super) fn note_withdrawn(&self, trust: &ClusterAuthenticationInfo) {
+        let Some(save) = &self.save else { return };
+        let mut recorded = self.recorded.lock().unwrap_or_else(PoisonError::into_inner);
+        *recorded = self.remaining(&recorded, trust);
+        save(&recorded);
     }
 
     /// Removes the replaced CAs from the ConfigMap, and updates its annotation. A CA that a flag still trusts stays in
     /// the annotation, so that it is withdrawn once the flag drops it. The caller publishes it again until then.
     pub(super) fn withdraw_replaced(&self, config_map: &mut Value, trust: &ClusterAuthenticationInfo) {
-        let listed = match config_map.str_at(&ANNOTATION) {
-            Some(list) => list.split(',').map(str::to_owned).collect(),
-            None => self.recorded.clone(),
-        };
+        let listed = self.listed(config_map);
         let replaced = &listed - &self.current;
         let is_replaced = |der: &[u8]| fingerprint(der).is_some_and(|key| replaced.contains(&key));
         for key in [CLIENT_CA, PROXY_CA] {
@@ -45,27 +88,33 @@ impl OwnAuthorities {
                 config_map.set(&["data", key], kept.into_iter().map(encode_certificate).collect::<String>());
             }
         }
-        let pending = &replaced & &keys_in([&trust.client_ca, &trust.proxy_ca].map(String::as_str));
-        let listed: Vec<_> = self.current.union(&pending).map(String::as_str).collect();
-        config_map.set(&ANNOTATION, listed.join(","));
+        if !self.is_replica() {
+            config_map.set(&ANNOTATION, Vec::from_iter(self.remaining(&listed, trust)).join(","));
+        }
+    }
+
+    /// Warns if the ConfigMap has another's CA. On a shared store, each start does that.
+    pub(super) fn warn_at_start(&self, config_map: &Value, trust: &ClusterAuthenticationInfo) {
+        if self.is_replica() {
+            warn_of_others(config_map, trust, &(&self.current | &self.listed(config_map)));
+        }
     }
 
     /// Logs what a write has withdrawn. The first one also names the CAs that may have been replaced before it.
     pub(super) fn report(&self, before: &Value, after: &Value, trust: &ClusterAuthenticationInfo) {
-        let listed = before.str_at(&ANNOTATION);
-        let was_own = |key: &str| listed.map_or(self.recorded.contains(key), |list| list.contains(key));
+        let listed = self.listed(before);
         let published = published_authorities(after);
-        for key in published_authorities(before).difference(&published).filter(|key| was_own(key)) {
+        for key in published_authorities(before).difference(&published).filter(|key| listed.contains(*key)) {
             tracing::info!(key, "removed a replaced CA from the ConfigMap {NAMESPACE}/{NAME}");
         }
-        if listed.is_none() {
+        if !self.is_replica() && before.str_at(&ANNOTATION).is_none() {
             warn_of_others(after, trust, &self.current);
         }
     }
 }
 
 /// Warns if the ConfigMap has a CA that this server neither trusts nor owns.
-pub(super) fn warn_of_others(config_map: &Value, trust: &ClusterAuthenticationInfo, own: &BTreeSet<String>) {
+fn warn_of_others(config_map: &Value, trust: &ClusterAuthenticationInfo, own: &BTreeSet<String>) {
     let trusted = keys_in([&trust.client_ca, &trust.proxy_ca].map(String::as_str));
     if published_authorities(config_map).iter().any(|key| !trusted.contains(key) && !own.contains(key)) {
         tracing::warn!(
