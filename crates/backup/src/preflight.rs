@@ -1,8 +1,7 @@
-//! Notices what a data directory has lost, before a start would make it anew.
+//! Notices the keys that a data directory has lost, before a start would make them anew.
 
-use std::{collections::BTreeMap, path::Path};
+use std::path::Path;
 
-use anyhow::{Result, bail};
 use configuration::{
     config::ServerConfig,
     record::{RECORD, Record},
@@ -15,34 +14,6 @@ use super::{
     inventory::Inventory,
     keys::{KeyFile, KeyPair, are_all_gone, was_served},
 };
-
-/// Fails if the embedded store is gone from a data directory that had one, and warns if it may have had one.
-pub fn require_store(config: &ServerConfig) -> Result<()> {
-    let (data_dir, store) = (&config.data_dir, config.data_dir.join(STORE));
-    // The store itself reports a lost database, and a directory that cannot be read.
-    let is_there = holds_store(&store) || store.join("FORMAT").try_exists().unwrap_or(true);
-    if config.storage.etcd.is_some() || is_there || !was_served(data_dir) {
-        return Ok(());
-    }
-    let (store, record) = (store.display(), data_dir.join(RECORD));
-    match Record::read(data_dir) {
-        _ if config.storage.from_snapshot.is_some() => {
-            tracing::warn!("the store in {store} is gone, so the cluster goes back to --from-snapshot");
-        }
-        Ok(Some(last)) if !last.parsed().list("etcd-servers").is_empty() => {
-            tracing::warn!("the last start used etcd; without --etcd-servers, an empty store is created in {store}");
-        }
-        Ok(None) => {
-            tracing::warn!("a server has run here before, but {store} holds no store; the cluster starts empty")
-        }
-        _ => bail!(
-            "the store in {store} is missing, although a server has run in this data directory; mount its disk or run \
-             `kube-apiserver restore`, or remove {} to start an empty cluster with the old keys",
-            record.display()
-        ),
-    }
-    Ok(())
-}
 
 /// What a start has learned about the keys.
 #[must_use = "a real start saves it"]
@@ -76,19 +47,16 @@ impl KeyReview {
                 names.join(", ")
             );
         }
-        if !is_embedded {
-            warn_of_published(config, &pairs);
-        }
-        let has_own_key = pairs.iter().any(|pair| pair.private.fingerprint().is_some() && !known.is_lacking(pair));
+        let are_others_intact = known.are_others_intact(&pairs, data_dir);
         let mut next = known.clone();
         // Damage stops the start with an error of its own.
         for pair in pairs.iter().filter(|pair| pair.damage().is_none()) {
-            review(pair, &known, &mut next, has_own_key, data_dir);
+            review(pair, &known, &mut next, are_others_intact, data_dir);
         }
         let service_ca = KeyPair::service_ca(&contents);
         match service_ca.damage() {
             Some(why) => tracing::warn!("{why}, and {} depend on it; put it back from a backup", service_ca.key.signed),
-            None => review(&service_ca, &known, &mut next, has_own_key, data_dir),
+            None => review(&service_ca, &known, &mut next, are_others_intact, data_dir),
         }
         KeyReview((has_store && next != known).then_some(next))
     }
@@ -101,42 +69,19 @@ impl KeyReview {
     }
 }
 
-/// Warns of each CA that was replaced on etcd. It stays published, because another replica may still need it.
-fn warn_of_published(config: &ServerConfig, pairs: &[KeyPair]) {
-    // Without an inventory, the last start's flags tell a deleted CA from one that was never made.
-    let last = Record::read(&config.data_dir).ok().flatten();
-    let used = last.map(|last| KeyPair::needed(&last.parsed(), &BTreeMap::new())).unwrap_or_default();
-    for pair in pairs.iter().filter(|pair| pair.key.is_ca() && pair.damage().is_none()) {
-        let is_deleted = pair.is_absent() && used.iter().any(|old| old.key.private == pair.key.private);
-        if is_deleted || pair.key.has_another_issued(&config.pki()) {
-            tracing::warn!(
-                "{} was replaced or removed, but aggregated servers still trust the old CA. Once every replica runs \
-                 with the new one, run `kubectl -n kube-system delete configmap extension-apiserver-authentication`; \
-                 the servers create it anew",
-                config.data_dir.join(pair.key.private).display()
-            );
-        }
-    }
-}
-
 /// Warns of a key that is not the store's, and notes in `next` whether it was lost or replaced on purpose.
-fn review(pair: &KeyPair, known: &Inventory, next: &mut Inventory, has_own_key: bool, data_dir: &Path) {
+fn review(pair: &KeyPair, known: &Inventory, next: &mut Inventory, are_others_intact: bool, data_dir: &Path) {
     let (name, signed) = (pair.key.private, pair.key.signed);
     let (private, public) = (data_dir.join(name), data_dir.join(pair.key.public));
     let (private, public) = (private.display(), public.display());
     let Some(expected) = known.expected(pair) else { return };
-    // No accident yields another valid key, or takes just the two files of one.
-    let is_replaced = match pair.private {
-        KeyFile::Missing => pair.is_absent() && has_own_key,
-        _ => !known.lost.contains(name),
-    };
     if !known.is_lacking(pair) {
         next.lost.remove(name);
         if pair.key.is_ca() && pair.public == KeyFile::Missing {
             let maker = if pair.key.is_optional() { "the certificate command" } else { "a start" };
             tracing::warn!("{public} is missing; {maker} makes it anew from its key. If you provided it, put it back");
         }
-    } else if is_replaced {
+    } else if known.is_replaced(pair, are_others_intact) {
         next.forget(pair.key);
         tracing::warn!(
             "{private} was replaced or removed since the last start, and {signed} depend on the old key. If that is \
