@@ -264,7 +264,7 @@ impl<T: Object> Resource<T> {
     }
 
     /// Adds a subresource that takes a `B` by POST and answers with a `B`, as `serviceaccounts/token` does. The name of
-    /// `B` is the body's kind. `post` must have no effects if the request is a dry run.
+    /// `B` is the body's kind. A dry run gets 400, and does not reach `post`.
     pub fn post_subresource<B: Object, F>(
         mut self,
         name: &str,

@@ -11,8 +11,8 @@ use super::codec::{Codecs, Object};
 /// [`Resource::handle`](super::Resource::handle), and clone it into them.
 ///
 /// It acts as the server: nothing is authorized or audited, but writes are defaulted, validated and admitted. They
-/// always take effect, so a handler must not write if its request is a dry run. Calls fail with 503 unless the server is
-/// running. The namespace of a cluster-scoped object is empty.
+/// always take effect, so they do not belong in validation or admission, which also run for dry runs. Calls fail with 503
+/// unless the server is running. The namespace of a cluster-scoped object is empty.
 pub struct Handle<T>(Arc<OnceLock<Binding<T>>>);
 
 type Binding<T> = (Weak<Registry>, Arc<Codecs<T>>);

@@ -29,6 +29,7 @@ use crate::{
     endpoint::Endpoint,
     handlers::{check_namespace_segment, read_object, warned},
     negotiate::Offer,
+    proxy::refuse_dry_run,
     request::Request,
     response::{self, Response},
 };
@@ -172,8 +173,9 @@ impl<T: Object> SubresourceEndpoint<T> {
                 (StatusCode::OK, respond(self.document.clone(), context, object, Value::Null).await?)
             }
             Handler::Post(respond) => {
-                let (options, body) = self.admitted_body(request, warnings).await?;
-                context.dry_run = options.dry_run;
+                // The function may write through a handle, in a task or to a database, and none of that can be undone.
+                refuse_dry_run(request)?;
+                let (_, body) = self.admitted_body(request, warnings).await?;
                 let object = self.object(&context).await?;
                 (StatusCode::CREATED, respond(self.document.clone(), context, object, body).await?)
             }

@@ -2,10 +2,14 @@
 
 use std::sync::Arc;
 
+use apimachinery::request::{Verb, Verbs};
 use arc_swap::ArcSwap;
 use auth::Authorizer;
 use outbound::ClusterClient;
-use registry::admission::{Admission, AdmissionMetrics, Chain};
+use registry::{
+    admission::{Admission, AdmissionMetrics, Chain},
+    resource::Resource,
+};
 
 use super::{ServerError, builder::Front};
 use crate::{
@@ -15,6 +19,9 @@ use crate::{
     tasks::Task,
 };
 
+/// The verbs that go through admission.
+const WRITES: [Verb; 4] = [Verb::Create, Verb::Update, Verb::Patch, Verb::Delete];
+
 /// Admission plugins that need the server's cluster, and so are built when the server starts. `admission::FromCluster`
 /// is such a set.
 pub trait PluginSet: Send + Sync {
@@ -23,6 +30,20 @@ pub trait PluginSet: Send + Sync {
 
     /// Builds the enabled plugins. It is not called if there are none.
     fn start(&self, context: PluginContext<'_>) -> StartedPlugins;
+}
+
+/// The choice that the cluster's admission policies and webhooks do not apply to a server's resources.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct NoClusterPolicies;
+
+impl PluginSet for NoClusterPolicies {
+    fn names(&self) -> Vec<&'static str> {
+        Vec::new()
+    }
+
+    fn start(&self, _context: PluginContext<'_>) -> StartedPlugins {
+        StartedPlugins::default()
+    }
 }
 
 /// What a [`PluginSet`] starts with.
@@ -52,6 +73,22 @@ pub struct StartedPlugins {
 }
 
 impl Front {
+    /// Checks that a server which asks a cluster about its callers does not skip that cluster's policies by omission.
+    pub(super) fn check_policy_choice<'a>(
+        &self,
+        mut rows: impl Iterator<Item = &'a Resource>,
+    ) -> Result<(), ServerError> {
+        let delegates = self.authorizer.is_none() || self.authentication.is_none() && self.authenticators.is_empty();
+        if !delegates || self.plugin_set.is_some() {
+            return Ok(());
+        }
+        let writes = |verbs: Verbs| WRITES.into_iter().any(|verb| verbs.contains(verb));
+        match rows.find(|row| writes(row.verbs) || row.subresources.iter().any(|sub| writes(sub.verbs))) {
+            Some(row) => Err(ServerError::PoliciesNotChosen { resource: row.qualified().to_string() }),
+            None => Ok(()),
+        }
+    }
+
     /// Returns the chain and its tasks. NamespaceLifecycle is in it if any resource `needs_namespaces`.
     pub(super) fn take_admission(
         &mut self,

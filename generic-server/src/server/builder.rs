@@ -197,7 +197,9 @@ impl Builder {
     }
 
     /// Sets the admission plugins that depend on the cluster. They run after the others. With `admission::FromCluster`,
-    /// the cluster's admission policies and webhooks apply to the groups' resources.
+    /// the cluster's admission policies and webhooks apply to the groups' resources, and with
+    /// [`NoClusterPolicies`](super::NoClusterPolicies) they do not. A server with writable resources that delegates
+    /// authentication or authorization does not start without this call.
     #[must_use]
     pub fn admission_plugins(mut self, plugins: impl PluginSet + 'static) -> Self {
         self.front("admission_plugins").plugin_set = Some(Box::new(plugins));

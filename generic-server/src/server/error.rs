@@ -19,6 +19,16 @@ pub enum ServerError {
         /// The builder method.
         setting: &'static str,
     },
+    /// A server that delegates to a cluster has a writable resource, and was not told whether the cluster's admission
+    /// applies to it.
+    #[error(
+        "choose whether the cluster's admission policies and webhooks apply to {resource}: call the builder's \
+         admission_plugins() with admission::FromCluster, or else with generic_server::server::NoClusterPolicies"
+    )]
+    PoliciesNotChosen {
+        /// The first such resource.
+        resource: String,
+    },
     /// The options name an admission plugin that the server does not have.
     #[error("--disable-admission-plugins: unknown plugin {0:?}")]
     UnknownPlugin(String),

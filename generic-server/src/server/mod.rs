@@ -1,7 +1,7 @@
 //! Builds an API server, or a chain of them, and runs it.
 //!
 //! ```no_run
-//! use generic_server::{ApiServer, Options, resource::{ApiGroup, Resource}};
+//! use generic_server::{ApiServer, Options, resource::{ApiGroup, Resource}, server::NoClusterPolicies};
 //!
 //! #[derive(serde::Serialize, serde::Deserialize, schemars::JsonSchema)]
 //! struct Note {
@@ -11,7 +11,9 @@
 //! #[tokio::main]
 //! async fn main() -> Result<(), generic_server::ServerError> {
 //!     let group = ApiGroup::new("example.com").resource(Resource::<Note>::stored("v1", "Note", "notes"));
-//!     ApiServer::builder("notes").options(Options::from_command_line()).group(group).run().await
+//!     let server = ApiServer::builder("notes").options(Options::from_command_line());
+//!     // With `admission::FromCluster` instead, the cluster's admission policies and webhooks apply to notes.
+//!     server.admission_plugins(NoClusterPolicies).group(group).run().await
 //! }
 //! ```
 
@@ -32,7 +34,7 @@ mod storage;
 #[cfg(test)]
 mod tests;
 
-pub use admission::{PluginContext, PluginSet, StartedPlugins};
+pub use admission::{NoClusterPolicies, PluginContext, PluginSet, StartedPlugins};
 pub use auditing::AuditError;
 pub use builder::Builder;
 pub use error::ServerError;

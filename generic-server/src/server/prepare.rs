@@ -153,6 +153,7 @@ impl Builder {
             contents.tasks.extend(deferred.tasks);
         }
         claim_names(contents.servers.iter_mut().flat_map(|(_, resources)| resources))?;
+        self.front.check_policy_choice(contents.resources().map(Compiled::row))?;
         Ok(contents)
     }
 

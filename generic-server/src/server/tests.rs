@@ -175,13 +175,56 @@ async fn a_later_release_converts_what_an_earlier_one_stored() {
 }
 
 #[tokio::test]
+async fn subresource_writes_nothing_in_dry_run() {
+    let directory = TempDir::new().expect("a directory");
+    let resource = pools();
+    let handle = resource.handle();
+    let resource = resource.post_subresource("copy", move |_, pool, quote: Quote| {
+        let handle = handle.clone();
+        let copy = Pool { metadata: ObjectMeta::default(), ..pool };
+        let task = tokio::spawn(async move { handle.create("one", "copy", copy).await });
+        async move { task.await.expect("it ends").map(|_| quote) }
+    });
+    let server = started(standalone(&directory).storage(Storage::Memory).group(group(resource))).await;
+    send(&server, "POST", POOLS, pool("a", 1)).await;
+    for (query, expected) in [("?dryRun=All", [400, 404]), ("", [201, 200])] {
+        let quote = json!({"apiVersion": "a.test/v1", "kind": "Quote", "price": 1});
+        let (posted, _) = send(&server, "POST", &format!("{POOLS}/a/copy{query}"), quote).await;
+        let (read, _) = send(&server, "GET", &format!("{POOLS}/copy"), Value::Null).await;
+        assert_eq!([posted, read], expected, "{query}");
+    }
+}
+
+#[test]
+fn delegating_server_must_choose_about_policies() {
+    let computed = || Resource::<Pool>::computed("v1", "Pool", "pools", |_| async { Ok(Vec::new()) });
+    let acting = || computed().post_subresource("haggle", |_, _, quote: Quote| async move { Ok(quote) });
+    let delegating = || ApiServer::builder("test");
+    let tokens = || Arc::new(StaticTokens::parse("tokens", "", Arc::new([])).expect("no tokens"));
+    let cases = [
+        (delegating().group(group(pools())), true),
+        (delegating().group(group(acting())), true),
+        (delegating().delegate(ApiServer::builder("delegate").group(group(pools())).build()), true),
+        (delegating().group(group(pools())).authenticator(tokens()), true),
+        (delegating().group(group(pools())).authorizer(Arc::new(Mode::AlwaysAllow)), true),
+        (delegating().group(group(pools())).authenticator(tokens()).authorizer(Arc::new(Mode::AlwaysAllow)), false),
+        (delegating().group(group(pools())).admission_plugins(NoClusterPolicies), false),
+        (delegating().group(group(computed())), false),
+    ];
+    for (i, (mut builder, is_refused)) in cases.into_iter().enumerate() {
+        match builder.take_contents() {
+            Ok(_) => assert!(!is_refused, "case {i}"),
+            Err(error) => assert!(is_refused && matches!(error, ServerError::PoliciesNotChosen { .. }), "{i}: {error}"),
+        }
+    }
+}
+
+#[tokio::test]
 async fn subresources_get_the_object_and_a_checked_body() {
     let directory = TempDir::new().expect("a directory");
     let resource = pools()
         .get_subresource("quote", |_, pool| async move { Ok(Quote { price: 10 * pool.spec.replicas }) })
-        .post_subresource("haggle", |request, _, quote: Quote| async move {
-            Ok(Quote { price: if request.dry_run { 0 } else { quote.price + 1 } })
-        })
+        .post_subresource("haggle", |_, _, quote: Quote| async move { Ok(Quote { price: quote.price + 1 }) })
         .update_subresource("grow", |_, pool, by: &Size| {
             pool.spec.replicas += by.replicas;
             Ok(())
@@ -195,7 +238,6 @@ async fn subresources_get_the_object_and_a_checked_body() {
         send(&server, "POST", &format!("{POOLS}/{path}"), body).await
     };
     assert_eq!(post("a/haggle", "Quote", json!({"price": 5})).await.1["price"], 6);
-    assert_eq!(post("a/haggle?dryRun=All", "Quote", json!({"price": 5})).await.1["price"], 0);
     assert_status(post("a/haggle", "Quote", json!({"price": "low"})).await, 422, "price");
     assert_status(post("b/haggle", "Quote", json!({"price": 5})).await, 404, "\"b\" not found");
     assert_status(post("b/grow", "Size", json!({"replicas": 1})).await, 404, "\"b\" not found");

@@ -80,7 +80,8 @@ async fn a_custom_resource_type_is_served_as_it_is() {
         gateway.spec.port.get_or_insert(IntOrString::String(gateway.metadata.name.clone().unwrap_or_default()));
     });
     let group = ApiGroup::new("aggregated.test").resource(gateways);
-    let server = ApiServer::builder("gateways").options(options).group(group).start().await.expect("a server");
+    let builder = ApiServer::builder("gateways").options(options).admission_plugins(admission::FromCluster);
+    let server = builder.group(group).start().await.expect("a server");
     server.ready().await.expect("ready");
 
     let kubeconfig = Kubeconfig::from_yaml(control_plane.kubeconfig()).expect("a kubeconfig");
