@@ -154,7 +154,7 @@ fn restore_file(flags: &Parsed, file: &Path, name: &str, data_dir: &Path, later:
         for file in manifest.listing.all() {
             say(&format!("{} is now {}", file.path.display(), data_dir.join(&file.name).display()));
         }
-        say_how_to_start(&record, &data_dir);
+        say_how_to_start(&record, &data_dir, &kept_keys);
     }
     warn(&verified);
     if let Keys::Wrong(why) = &verified.keys {
@@ -208,9 +208,14 @@ fn warn_of_replaced_keys(data_dir: &Path, in_use: &[(String, TrustedKeys)], kept
 }
 
 /// Prints the old command line, and one for a copy that runs while the old server does.
-fn say_how_to_start(record: &Record, data_dir: &Path) {
+fn say_how_to_start(record: &Record, data_dir: &Path, kept_keys: &[&RootKey]) {
     say("If the old server is gone for good, start this one with its old flags, after checking any addresses in them:");
     say(&format!("  kube-apiserver {}", command_line(record, data_dir)));
+    if kept_keys.iter().any(|key| key.is_ca() && !key.is_optional()) {
+        return say(
+            "For a drill, restore into an empty directory, since a start must first issue new certificates here.",
+        );
+    }
     say("For a drill, start it read-only instead. It then changes nothing, here or anywhere else:");
     say(&format!("  kube-apiserver {}", command_line(&record.for_drill(), data_dir)));
 }

@@ -22,7 +22,9 @@ fn remove_defaults(schema: &Schema, value: &mut Value) {
                 remove_defaults(schema, value);
             }
         }
-        members.retain(|name, value| !member(Some(schema), name).0.is_some_and(|schema| is_default(schema, value)));
+        // No default brings back the key of a map.
+        let declared = |name: &str| schema.as_object()?.field(name);
+        members.retain(|name, value| !declared(name).is_some_and(|field| is_default(&field.schema, value)));
     } else if let (Some(items), Shape::List(schema)) = (value.as_array_mut(), &schema.shape) {
         for item in items {
             remove_defaults(schema, item);

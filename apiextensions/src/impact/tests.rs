@@ -90,6 +90,13 @@ fn only_chosen_values_are_proven_losses() {
         (&part(""), B, "p: {}", "spec.p", "spec.p"),
         (&list(one), &list(B), "l: [{a: 1}, {}]", "", ""),
         (&list(one), &list(B), "l: [{a: 1}, {a: 2}]", "spec.l[*].a", "spec.l[*].a"),
+        (
+            "m: {type: object, additionalProperties: {type: integer, default: 1}}",
+            "m: {type: object}",
+            "m: {k: 1}",
+            "spec.m.k",
+            "spec.m",
+        ),
         (open, "p: {type: object}", "p: {status: 1}", "spec.p.status", "spec.p"),
     ] {
         let stored = parse(&format!("{{apiVersion: a.test/v1, kind: W, spec: {{{spec}}}, status: {{a: 1}}}}"));

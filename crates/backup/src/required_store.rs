@@ -25,8 +25,8 @@ pub fn require_store(config: &ServerConfig) -> Result<()> {
         ensure!(
             !marker.exists(),
             "the embedded store in {} is outdated, because the cluster has moved to etcd; set --etcd-servers. To bring \
-             the cluster back, move that directory away and run `kube-apiserver migrate --to=embedded`. To serve the \
-             old store without the later changes, remove {}",
+             the cluster back, move that directory away and run `kube-apiserver migrate --to=embedded`. If you have \
+             gone on using that store, or want it without etcd's later changes, remove {}",
             store.display(),
             marker.display()
         );

@@ -119,6 +119,34 @@ fn migration_decides_between_the_stores() {
 
 #[test]
 #[ignore = "needs etcd"]
+fn write_after_the_mark_voids_it() {
+    let (etcd, mut server) = (Etcd::start(), Server::prepare());
+    let on_etcd = [&*etcd_flag(&etcd)];
+    visit(&mut server, &[], "a");
+    migrate(&server, "etcd", &on_etcd).unwrap();
+    // As an earlier release, which only warned of the mark.
+    remove(&server, "MIGRATED");
+    visit(&mut server, &[], "b");
+    let marker = fs::File::create(server.data().join("MIGRATED")).unwrap();
+    marker.set_modified(std::time::SystemTime::now() - std::time::Duration::from_secs(3600)).unwrap();
+    start_is_refused(&mut server, &on_etcd, "has not run on this etcd since");
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn new_cas_keep_a_server_on_its_etcd() {
+    let (etcd, mut server) = (Etcd::start(), Server::prepare());
+    let on_etcd = [&*etcd_flag(&etcd)];
+    visit(&mut server, &[], "a");
+    visit_unrecorded(&mut server, &on_etcd, "b");
+    for name in ["ca.crt", "ca.key", "front-proxy-ca.crt", "front-proxy-ca.key"] {
+        remove(&server, &format!("pki/{name}"));
+    }
+    assert_eq!(visit(&mut server, &on_etcd, "c"), "b");
+}
+
+#[test]
+#[ignore = "needs etcd"]
 fn server_that_has_run_on_etcd_since_starts() {
     let (mut etcd, dir) = (Etcd::start(), tempfile::tempdir().unwrap());
     let servers = etcd_flag(&etcd);

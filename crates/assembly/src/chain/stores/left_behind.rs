@@ -7,7 +7,7 @@ use std::{
     fs,
     path::{Path, PathBuf},
     pin::pin,
-    time::{Duration, UNIX_EPOCH},
+    time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
 use anyhow::{Context as _, Result, ensure};
@@ -42,9 +42,11 @@ pub struct LeftBehind<'a> {
 }
 
 impl<'a> LeftBehind<'a> {
-    /// Returns `None` unless the server uses etcd, and its data directory has had an embedded store.
+    /// Returns `None` unless the server writes to etcd, and its data directory has had an embedded store.
     pub fn find(config: &'a ServerConfig) -> Option<Self> {
-        config.storage.etcd.as_ref()?;
+        if config.storage.etcd.is_none() || config.is_read_only {
+            return None;
+        }
         let had_store = |dir: &PathBuf| embedded::holds_store(&dir.join(EMBEDDED)) || dir.join(MIGRATED).exists();
         let data_dir = Some(config.data_dir.clone()).filter(had_store).or_else(|| former_data_dir(config))?;
         had_store(&data_dir).then(|| LeftBehind { config, is_marked: data_dir.join(MIGRATED).exists(), data_dir })
@@ -54,7 +56,7 @@ impl<'a> LeftBehind<'a> {
     pub async fn check(&self, etcd: &Backing) -> Result<Result<()>, Error> {
         let listers = Listers::idle(&kube_core::resources_of(etcd.settings.versions.binary()), etcd);
         let has_cluster = listers.of("", "namespaces").count().await? > 0;
-        let is_current = has_cluster && (self.is_marked || self.has_run_since(&listers).await?);
+        let is_current = has_cluster && (self.is_mark_current().await || self.has_run_since(&listers).await?);
         Ok(self.verdict(has_cluster, is_current))
     }
 
@@ -77,7 +79,6 @@ impl<'a> LeftBehind<'a> {
         }
         // A store that another server has open is that server's.
         if !self.is_marked
-            && !self.config.is_read_only
             && let Ok(_lock) = DataDirLock::acquire(&self.data_dir)
         {
             mark_outdated(&self.data_dir, "A server has run on etcd since the last write to this store.")?;
@@ -102,21 +103,38 @@ impl<'a> LeftBehind<'a> {
         );
         ensure!(
             is_current,
-            "the cluster is in the embedded store in {store}, and this server has not run on this etcd since the last \
-             write to it; remove --etcd-servers, or copy the cluster with `kube-apiserver migrate --to=etcd` and the \
-             same flags. To serve what etcd has, move that directory away"
+            "both etcd and the embedded store in {store} have a cluster, and this server has not run on this etcd since \
+             the last write to that store. If etcd has the right one, move that directory away, or choose another \
+             --data-dir if a server is using it. Otherwise remove --etcd-servers, or copy the cluster to an empty etcd \
+             with `kube-apiserver migrate --to=etcd` and the same flags"
         );
         Ok(())
+    }
+
+    /// Returns whether the store has had no write since it was marked. Earlier releases served it despite the mark.
+    async fn is_mark_current(&self) -> bool {
+        let Ok(marked) = fs::metadata(self.data_dir.join(MIGRATED)).and_then(|marker| marker.modified()) else {
+            return false;
+        };
+        let store = self.data_dir.join(EMBEDDED);
+        if last_modified(&store).is_none_or(|modified| modified <= marked) {
+            return true;
+        }
+        // An archive keeps only the seconds of a file's time.
+        let is_later = |micros| UNIX_EPOCH + Duration::from_micros(micros) > marked + Duration::from_secs(1);
+        !logged_write(&store).await.is_ok_and(is_later)
     }
 
     /// Returns whether this server has run on etcd since the embedded store's last write. A generated CA identifies it
     /// better than its host's name, which changes with a container, and whose lease other replicas delete.
     async fn has_run_since(&self, etcd: &Listers) -> Result<bool, Error> {
-        let own = self.generated_authorities();
+        let mut own = self.generated_authorities();
         let mut name = "apiserver-".to_owned();
         if own.is_empty() {
             name = kube_core::server_name(&configuration::host::name());
         } else {
+            // They may have been replaced since the last start.
+            own.extend(backup::recorded_authorities(&self.data_dir));
             let found = read(etcd.of("", "configmaps"), "kube-system", "extension-apiserver-authentication", 1).await?;
             if !found.iter().flat_map(published_authorities).any(|key| own.contains(&key)) {
                 return Ok(false);
@@ -164,13 +182,15 @@ async fn read(lister: &Lister, namespace: &str, name: &str, limit: usize) -> Res
 async fn last_write(dir: &Path) -> Option<Timestamp> {
     let since_epoch = match logged_write(dir).await {
         Ok(micros) => Duration::from_micros(micros),
-        Err(_) => {
-            let files = fs::read_dir(dir).ok()?.flatten();
-            let files = files.filter(|file| file.file_name().to_string_lossy().starts_with("store."));
-            files.filter_map(|file| file.metadata().ok()?.modified().ok()).max()?.duration_since(UNIX_EPOCH).ok()?
-        }
+        Err(_) => last_modified(dir)?.duration_since(UNIX_EPOCH).ok()?,
     };
     Some(Timestamp::new(since_epoch.as_secs().try_into().ok()?, since_epoch.subsec_nanos()))
+}
+
+fn last_modified(store: &Path) -> Option<SystemTime> {
+    let files = fs::read_dir(store).ok()?.flatten();
+    let files = files.filter(|file| file.file_name().to_string_lossy().starts_with("store."));
+    files.filter_map(|file| file.metadata().ok()?.modified().ok()).max()
 }
 
 /// Returns the time of the newest object's write. Deletions do not count, since opening the store expires events.
