@@ -72,7 +72,11 @@ impl KnownResources {
             _ => known().find(|(_, known)| *known == resource).or_else(|| {
                 let group = if ["v1", "core"].contains(&group) { "" } else { group };
                 let of_group = known().filter(|(known, _)| *known == group).map(|(_, resource)| resource);
-                nearest(resource, of_group).map(|resource| (group, resource))
+                // As in `secrets,configmaps` or `v1/secrets`.
+                let parts =
+                    || resource.split([',', '/', ' ']).filter_map(|part| known().find(|it| *it == (group, part)));
+                let part = || parts().min_by_key(|(_, part)| *part != "secrets");
+                nearest(resource, of_group).map(|resource| (group, resource)).or_else(part)
             }),
         };
         let meant = meant.map(full);

@@ -130,13 +130,16 @@ fn read(file: &str, text: &str) -> Result<HashMap<Str, Arc<User>>, TokenFileErro
 
 /// Returns whether a record only names the columns. A token such as `admin-token` for `admin-user` is no header.
 fn is_header(fields: &[String]) -> bool {
-    const HEADINGS: [&[&str]; 3] = [
-        &["token", "tokens", "bearertoken", "accesstoken", "apitoken", "authtoken", "statictoken"],
-        &["user", "users", "username", "name", "login"],
-        &["uid", "uids", "id", "userid", "useruid"],
+    const TOKEN: [&str; 7] = ["token", "tokens", "bearertoken", "accesstoken", "apitoken", "authtoken", "statictoken"];
+    const OTHER: [&str; 14] = [
+        "user", "users", "username", "name", "login", "email", "uid", "uids", "uuid", "id", "userid", "useruid",
+        "group", "groups",
     ];
-    let word = |field: &str| field.to_lowercase().replace(|c: char| !c.is_alphanumeric(), "");
-    fields.len() >= HEADINGS.len() && fields.iter().zip(HEADINGS).all(|(field, words)| words.contains(&&*word(field)))
+    let is_one_of = |field: &String, words: &[&str]| {
+        words.contains(&&*field.to_lowercase().replace(|c: char| !c.is_alphanumeric(), ""))
+    };
+    let [token, name, uid, ..] = fields else { return false };
+    is_one_of(token, &TOKEN) && (is_one_of(name, &OTHER) || is_one_of(uid, &OTHER)) && !uid.contains(char::is_numeric)
 }
 
 /// Returns the ways in which a record probably differs from what was meant. It keeps the meaning that upstream gives
@@ -146,6 +149,10 @@ fn mistakes(fields: &[String]) -> impl Iterator<Item = &'static str> {
     let values = || fields.iter().take(4).flat_map(|field| field.split(','));
     let is_record = fields.len() >= 3;
     [
+        (
+            column(0).eq_ignore_ascii_case("token"),
+            "this is not recognized as a header row, so it lets in anyone who sends its first word",
+        ),
         (!is_record && column(0).contains([';', '\t', '|']), "columns must be separated by commas"),
         (is_record && column(1).is_empty() && !column(0).is_empty(), "the user name is empty"),
         (values().any(|value| value != value.trim()), "spaces around a token, name or group are part of it"),
@@ -226,10 +233,18 @@ mod tests {
             "token,user,uid,groups",
             "Bearer Token, User Name, UID",
             "<token>,<user_name>,<id>",
+            "Token,User,Unique ID (optional)",
+            "token,account,uid",
         ] {
             assert_eq!(count(line), 1, "{line}");
         }
-        for line in ["b#,bob,2", "admin-token,admin-user,admin-uid", "token,admin,uid", "token1,user1,uid1"] {
+        for line in [
+            "b#,bob,2",
+            "admin-token,admin-user,admin-uid",
+            "token,admin,admin",
+            "token,user,1000",
+            "token1,user1,uid1",
+        ] {
             assert_eq!(count(line), 2, "{line}");
         }
     }

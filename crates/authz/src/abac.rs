@@ -16,6 +16,8 @@ const ALL: &str = "*";
 /// The API versions of policy lines. Legacy lines may omit theirs.
 const UNVERSIONED: &str = "abac.authorization.kubernetes.io/v0";
 const VERSIONED: &str = "abac.authorization.kubernetes.io/v1beta1";
+/// The keys without which a versioned rule can allow more.
+const RESTRICTIONS: [&str; 4] = ["user", "group", "namespace", "readonly"];
 /// The group that policies for all users apply to.
 const AUTHENTICATED: &str = "system:authenticated";
 
@@ -59,6 +61,9 @@ pub enum PolicyFault {
     /// A line has a `spec` but no version. Upstream ignores the `spec`, and so lets everyone do everything.
     #[error("a rule with a spec needs the apiVersion {VERSIONED}")]
     SpecWithoutVersion,
+    /// A restriction stands beside the `spec`, where upstream ignores it.
+    #[error("the field {0:?} belongs into the spec")]
+    BesideSpec(&'static str),
 }
 
 /// One policy line.
@@ -156,6 +161,9 @@ impl Policy {
         check_keys(&line.document, &shape)?;
         if !versioned && line.document.get("spec").is_some() {
             return Err(PolicyFault::SpecWithoutVersion);
+        }
+        if versioned && let Some(key) = RESTRICTIONS.into_iter().find(|key| line.document.get(key).is_some()) {
+            return Err(PolicyFault::BesideSpec(key));
         }
         warnings.extend(line.ignored(&shape));
         if versioned {
@@ -395,6 +403,7 @@ mod tests {
             (valid.replace("user", "users"), misspelled("users", "user")),
             (valid.replace("apiVersion", "apiVerson"), misspelled("apiVerson", "apiVersion")),
             (r#"{"user":"a","read_only":true}"#.to_owned(), misspelled("read_only", "readonly")),
+            (valid.replacen('{', r#"{"readonly":true,"#, 1), PolicyFault::BesideSpec("readonly")),
             (r#"{"kind":"Policy","spec":{"user":"a"}}"#.to_owned(), PolicyFault::SpecWithoutVersion),
         ] {
             assert_eq!(*Abac::parse("p", line.as_bytes()).expect_err(&line).fault, expected);

@@ -38,14 +38,21 @@ pub(crate) fn files(top: &Path) -> Vec<PathBuf> {
     let (mut found, mut seen, mut pending) = (Vec::new(), HashSet::new(), BTreeSet::from([top.to_owned()]));
     while let Some(directory) = pending.pop_first() {
         if seen.insert(directory.metadata().ok().map(|metadata| (metadata.dev(), metadata.ino()))) {
-            let named = NAMES.iter().map(|name| directory.join(name));
-            // A broken link counts.
-            found.extend(named.filter(|path| path.is_file() || path.is_symlink() && !path.exists()));
             let entries = directory.read_dir().into_iter().flatten().flatten();
-            let visible = entries.filter(|entry| !entry.file_name().as_encoded_bytes().starts_with(b"."));
-            pending.extend(visible.map(|entry| entry.path()).filter(|path| path.is_dir()));
+            for entry in entries.filter(|entry| !entry.file_name().as_encoded_bytes().starts_with(b".")) {
+                let path = entry.path();
+                if path.is_dir() {
+                    pending.insert(path);
+                // kustomize finds any case on macOS and Windows. A broken link counts.
+                } else if NAMES.iter().any(|name| entry.file_name().eq_ignore_ascii_case(name))
+                    && (path.is_file() || !path.exists())
+                {
+                    found.push(path);
+                }
+            }
         }
     }
+    found.sort();
     found
 }
 

@@ -38,7 +38,7 @@ impl Exposure {
         if audit.wants_response() || self.quotes(&status) != Quotes::Content {
             return status;
         }
-        Arc::new(status.reduced(audit.refuser().as_deref()))
+        Arc::new(self.reduced(&status, audit))
     }
 
     /// Returns the message for `status`. Unlike the audit log, it shows no webhook's or policy's text.
@@ -46,7 +46,20 @@ impl Exposure {
         if matches!(self.quotes(status), Quotes::Names | Quotes::Verdict) {
             return status.message.clone();
         }
-        status.reduced(audit.refuser().as_deref()).message
+        self.reduced(status, audit).message
+    }
+
+    fn reduced(self, status: &Status, audit: &Recorder) -> Status {
+        let refuser = audit.refuser();
+        if self != Exposure::Credentials {
+            return status.reduced(refuser.as_deref());
+        }
+        // The key of a Secret's entry may be a value that was put in the wrong place.
+        let mut status = status.clone();
+        for cause in status.details.iter_mut().flat_map(|details| &mut details.causes) {
+            cause.field.truncate(cause.field.find('[').unwrap_or(cause.field.len()));
+        }
+        status.reduced(refuser.as_deref())
     }
 
     fn quotes(self, status: &Status) -> Quotes {

@@ -143,15 +143,19 @@ fn refuse_misspelled(path: &Path, content: &[u8], known: &KnownResources) -> Res
     let Ok(file) = Untyped::parse(content) else { return Ok(()) };
     let entries = items(&file.document, &["resources"]);
     let names = |entry| items(entry, &["resources"]).iter().filter_map(Value::as_str);
-    let has_entry = |meant: &str| {
+    let is_encrypted = |meant: &str| {
         let of_group = format!("*.{}", meant.split_once('.').map_or("", |(_, group)| group));
-        entries.iter().flat_map(names).any(|name| [meant, &of_group, "*.*"].contains(&name))
+        entries
+            .iter()
+            .filter(|entry| !writes_plaintext(entry))
+            .flat_map(names)
+            .any(|name| [meant, &of_group, "*.*"].contains(&name))
     };
     for (i, entry) in entries.iter().enumerate().filter(|(_, entry)| !writes_plaintext(entry)) {
         for (j, name) in names(entry).enumerate() {
             let (resource, group) = name.split_once('.').unwrap_or((name, ""));
             if let Some(NearMiss { cause, meant: Some(meant) }) = known.near_miss(group, resource)
-                && !has_entry(&meant)
+                && !is_encrypted(&meant)
             {
                 let cause = format!(
                     "{cause} Correct the name. Any such objects were stored unencrypted, so keep or add `identity` as the \

@@ -154,10 +154,21 @@ fn encryption(server: &Server, entries: &[(&str, &str)]) -> String {
 #[test]
 fn misspelled_encryption_stops_the_start() {
     let mut server = prepare();
-    for name in ["secret", "secrets.v1", "secret.core", "configmap", "deployments", "*.core"] {
+    for name in [
+        "secret",
+        "v1/secrets",
+        "secrets,configmaps",
+        "secrets.v1",
+        "secret.core",
+        "configmap",
+        "deployments",
+        "*.core",
+    ] {
         let flag = encryption(&server, &[(name, "aescbc")]);
         assert_refused(&mut server, &[&flag], "keep or add `identity`");
     }
+    let flag = encryption(&server, &[("secret", "aescbc"), ("*.*", "identity")]);
+    assert_refused(&mut server, &[&flag], "keep or add `identity`");
     for harmless in [
         &[("secret", "aescbc"), ("secrets", "aescbc")][..],
         &[("secret", "aescbc"), ("*.", "aescbc")],
@@ -189,6 +200,7 @@ fn misspelled_audit_rule_stops_the_start() {
         (json!([typo, bodies]), true),
         (json!([rule("None", "Secrets"), {"level": "RequestResponse", "resources": [{"group": ""}]}]), true),
         (json!([typo, {"level": "None", "users": ["a"]}, bodies]), true),
+        (json!([rule("Metadata", "configmaps, secrets"), bodies]), true),
         (json!([typo, {"level": "Metadata"}]), false),
         (json!([typo, rule("Request", "pods")]), false),
         (json!([typo, rule("Metadata", "secrets"), bodies]), false),

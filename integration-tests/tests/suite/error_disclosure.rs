@@ -117,6 +117,8 @@ fn mistakes_leave_no_values() {
             }
         }
     }
+    let swapped = json!({"metadata": {"name": "b"}, "stringData": {format!("{MARKER}/a"): "password"}});
+    assert!(server.request("POST", SECRETS, Some(&swapped)).text().contains(MARKER));
     assert!(quoted > 100, "only {quoted} responses quote the marker");
     assert!(report(&server).contains("refusedRequests"));
     assert_no_record_has_marker(&server, &collector);

@@ -116,7 +116,7 @@ async fn compare(options: Options, config: &ServerConfig, report: &mut Report) -
     let metrics = settings::compare(&servers, config, report).await?;
     let resources = discovery::compare(&servers, config, report).await?;
     let samples = objects::compare(&servers, &resources, report).await;
-    access::compare(&servers, &samples, report).await;
+    access::compare(&servers, &samples, config, report).await;
     if let Err(error) = webhooks::check(&servers, &ours, config, &metrics, report).await {
         report.failed(Area::Connections, "the webhooks", format!("{error:#}"));
     }

@@ -90,7 +90,7 @@ impl AdmissionSettings {
         let on = flags.list("enable-admission-plugins");
         let off = flags.list("disable-admission-plugins");
         let exactly = flags.list("admission-control");
-        if !exactly.is_empty() && (!on.is_empty() || !off.is_empty()) {
+        if !exactly.is_empty() && (!on.is_empty() || off.iter().any(|name| name != "NodeRestriction")) {
             findings.error(
                 "admission-control and enable-admission-plugins/disable-admission-plugins flags are mutually exclusive",
             );

@@ -112,6 +112,7 @@ fn node_authorizer_implies_node_restriction() {
         (&["--authorization-mode=RBAC,Node"], true),
         (&["--admission-control=NamespaceLifecycle"], true),
         (&["--disable-admission-plugins=NodeRestriction"], false),
+        (&["--admission-control=NamespaceLifecycle", "--disable-admission-plugins=NodeRestriction"], false),
         (&["--authorization-mode=RBAC"], false),
         (&["--authorization-mode=RBAC", "--enable-admission-plugins=NodeRestriction"], true),
     ] {

@@ -15,6 +15,7 @@ fn kustomization_fails_start_and_check() {
     for (name, text) in [
         ("kustomization.yaml", "resources: [a.yaml]"),
         ("kustomization.yml", ""),
+        ("Kustomization.yaml", "resources: [a.yaml]"),
         ("Kustomization", "resources: [a.yaml"),
         (
             "b/c/kustomization.yaml",

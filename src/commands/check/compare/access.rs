@@ -3,7 +3,8 @@
 use std::{collections::BTreeSet, fmt};
 
 use apimachinery::{Value, meta::Status, object};
-use generic_server::pipeline::client::segment;
+use configuration::config::ServerConfig;
+use generic_server::pipeline::{Anonymous, client::segment};
 use http::Method;
 
 use super::{
@@ -85,8 +86,13 @@ impl fmt::Display for Question {
     }
 }
 
-pub(super) async fn compare(servers: &Servers, samples: &Samples<'_>, report: &mut Report) {
-    let questions = questions(servers, samples, report).await;
+pub(super) async fn compare(servers: &Servers, samples: &Samples<'_>, config: &ServerConfig, report: &mut Report) {
+    let mut questions = questions(servers, samples, report).await;
+    // Nobody is anonymous then, so it does not matter that only the Go server's AlwaysAllow would allow them.
+    if config.authentication.anonymous == Anonymous::Refused {
+        questions
+            .retain(|it| it.user != "system:anonymous" && !it.groups.iter().any(|it| it == "system:unauthenticated"));
+    }
     let ask = async |question: &Question| servers.compare(&question.request(), decision).await;
     let (mut equal, mut subjects) = (0, BTreeSet::new());
     for (question, outcome) in questions.iter().zip(each("comparing access reviews", &questions, ask).await) {

@@ -36,7 +36,7 @@ pub(super) async fn check(servers: &Servers, ours: &TrialServer, config: &Server
         }
         report.equal(AREA, reached, counted(reached, "identity provider"));
     }
-    if let Err(status) = kubelet(servers, report).await {
+    if let Err(status) = kubelet(servers, config, report).await {
         report.failed(AREA, "a kubelet", status.message);
     }
 }
@@ -52,7 +52,9 @@ pub(super) async fn retried<E>(probe: impl AsyncFn() -> Result<(), E>) -> Result
 }
 
 /// Reads one byte of a running pod's log, which takes the kubelet's authentication and authorization.
-async fn kubelet(servers: &Servers, report: &mut Report) -> Result<(), Status> {
+async fn kubelet(servers: &Servers, config: &ServerConfig, report: &mut Report) -> Result<(), Status> {
+    // Our server has no CA then, so it verifies nothing. After a real start, it would.
+    let generates_ca = config.authentication.client_ca.is_none() && !config.data_dir.join("pki/ca.crt").exists();
     let mut pods = servers.list(Side::Ours, "/api/v1/pods", "fieldSelector=status.phase%3DRunning&");
     let (mut nodes, mut why) = (BTreeSet::new(), "no pod is running".to_owned());
     while nodes.len() < NODES
@@ -66,6 +68,9 @@ async fn kubelet(servers: &Servers, report: &mut Report) -> Result<(), Status> {
         // Ours goes first, so that a pod which is deleted in between fails on the Go server too.
         let request = log_request(&pod);
         match (servers.raw(Side::Ours, &request).await, servers.raw(Side::Go, &request).await) {
+            (Ok(_), _) if generates_ca && config.kubelet.uses_client_ca => {
+                report.differs(AREA, "a newly generated CA would not verify the kubelet", node, OF_KUBELET);
+            }
             (Ok(_), _) => report.equal(AREA, 1, format!("the kubelet of {node}")),
             (Err(status), Ok(_)) | (Err(_), Err(status)) if is_unavailable(&status) => return Err(status),
             (Err(status), Ok(_)) => {
