@@ -27,11 +27,14 @@ use crate::body::{Body, BodyError};
 /// The time between two checks of what a token stands on.
 const TOKEN_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Decides whether a verified client certificate is still accepted.
+/// Decides whether a verified client certificate is still accepted. Access reviews have it as a request extension.
 #[async_trait]
 pub trait CertificateTracker: Send + Sync {
     /// Admits a connection's certificate, given as DER, until the grant is withdrawn.
     async fn admit(&self, certificate: &[u8]) -> Result<Grant, NotAdmitted>;
+
+    /// Returns whether a user's `credential-id` names a certificate that is known to be revoked.
+    async fn has_revoked_certificate(&self, user: &User) -> bool;
 }
 
 /// The reason a verified certificate is not accepted.

@@ -12,6 +12,7 @@ use auth::User;
 use generic_server::{
     audit::Recorder,
     endpoint::Endpoint,
+    grants::CertificateTracker,
     handlers::{check_namespace, read_object, transform},
     negotiate::Offer,
     request::Request,
@@ -56,6 +57,8 @@ pub(crate) struct Review<'a> {
     pub(crate) namespace: &'a Str,
     /// The audit recorder.
     pub(crate) audit: &'a Recorder,
+    /// What knows the revoked certificates, if this is a review of access.
+    pub(crate) certificates: Option<Arc<dyn CertificateTracker>>,
     /// Warnings for the client.
     pub(crate) warnings: Vec<String>,
     options: &'a WriteOptions,
@@ -80,6 +83,7 @@ impl<J: Judge> Endpoint for Reviews<J> {
             namespace: &namespace,
             options: &options,
             audit: &audit,
+            certificates: request.extensions.get().cloned(),
             admission: &*self.admission,
             warnings,
         };

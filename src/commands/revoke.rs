@@ -158,6 +158,9 @@ fn plan(flags: &Parsed) -> Result<Plan> {
         targets.push(format!("the certificate {} of {:?}", certificate.id, certificate.user));
     }
     targets.extend(revoke_users(flags, &mut copies, &known, &mut warnings)?);
+    for certificate in known.iter().chain(&single).chain(&generated(&copies.data_dir)) {
+        copies.list.identify(certificate);
+    }
     warnings.extend(origins::warnings(flags, &copies.data_dir)?);
     let mut revived = certificates(flags, "except")?;
     revived.retain(|certificate| before.covers(certificate));
@@ -205,6 +208,13 @@ fn revoke_users(
         ensure!(!copies.list.covers(certificate), "--except: the certificate {} itself is revoked", certificate.id);
     }
     Ok(report)
+}
+
+/// Returns the certificates that the server has generated for itself, such as the one for kubelets.
+fn generated(data_dir: &Path) -> Vec<ClientCertificate> {
+    let paths = fs::read_dir(data_dir.join("pki")).into_iter().flatten().flatten().map(|entry| entry.path());
+    let paths = paths.filter(|path| path.extension().is_some_and(|extension| extension == "crt"));
+    paths.filter_map(|path| read_certificate(&path).ok()).collect()
 }
 
 /// Returns a time that has been reached, even if the clock has been set back since.

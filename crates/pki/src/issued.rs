@@ -20,6 +20,9 @@ pub struct ClientCertificate {
     /// A hash of the signed part. The usual fingerprint will not do: a holder can alter an ECDSA signature without
     /// making it invalid.
     pub id: String,
+    /// The SHA-256 of the whole certificate in hexadecimal, by which access reviews name it. Old records lack it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fingerprint: Option<String>,
     /// The common name.
     pub user: String,
     /// The organizations.
@@ -42,6 +45,7 @@ impl ClientCertificate {
         let hash = digest(&SHA256, parsed.tbs_certificate.as_ref());
         Some(ClientCertificate {
             id: format!("{:032x}", u128::from_be_bytes(*hash.as_ref().first_chunk()?)),
+            fingerprint: Some(digest(&SHA256, der).as_ref().iter().map(|byte| format!("{byte:02x}")).collect()),
             user: subject.common_name,
             groups: subject.organizations,
             not_before: parsed.validity().not_before.timestamp(),

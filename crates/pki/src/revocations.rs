@@ -19,10 +19,28 @@ use super::{
 /// The list's key in the store, below `--etcd-prefix`. No resource has it, so no request or controller can delete it.
 pub const REVOKED_KEY: &str = "revocations/certificates";
 const FILE: &str = "revoked.json";
+/// The most fingerprints in a list, which take about 250 KiB. Those that expire first give way.
+const MAX_FINGERPRINTS: usize = 1000;
+/// The longest user name whose fingerprints are kept, in bytes.
+const MAX_NAME: usize = 128;
 
-/// The revoked certificates, by user name.
+/// The revoked certificates.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Revocations(BTreeMap<String, UserRevocations>);
+pub struct Revocations {
+    users: BTreeMap<String, UserRevocations>,
+    /// The certificates that some server or command has found to be covered. An entry revokes nothing by itself.
+    fingerprints: BTreeMap<String, Identified>,
+}
+
+/// What decides whether the certificate with a fingerprint is revoked.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Identified {
+    not_after: i64,
+    not_before: i64,
+    user: String,
+    id: String,
+}
 
 /// The revoked certificates of one user.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
@@ -40,6 +58,13 @@ pub struct UserRevocations {
 struct Document {
     checksum: String,
     users: BTreeMap<String, UserRevocations>,
+    /// Earlier releases skip this, so it has a checksum of its own.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    fingerprints: Option<(String, BTreeMap<String, Identified>)>,
+}
+
+fn checksum(part: &impl Serialize) -> String {
+    reload::hash(&serde_json::to_vec(part).expect("its keys are strings"))
 }
 
 /// The error for a list that is cut short, edited or overwritten.
@@ -50,23 +75,61 @@ pub struct DamagedList;
 impl Revocations {
     /// Returns whether nothing is revoked.
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.users.is_empty()
     }
 
     /// Returns the users who have revoked certificates.
     pub fn users(&self) -> &BTreeMap<String, UserRevocations> {
-        &self.0
+        &self.users
     }
 
     /// Returns whether a certificate is revoked.
     pub fn covers(&self, certificate: &ClientCertificate) -> bool {
-        let is_named = self.0.get(&certificate.user).is_some_and(|user| user.certificates.contains(&certificate.id));
+        let is_named =
+            self.users.get(&certificate.user).is_some_and(|user| user.certificates.contains(&certificate.id));
         is_named || self.cutoff_for(certificate).is_some()
+    }
+
+    /// Returns whether the certificate with this fingerprint is known to be revoked.
+    pub fn covers_fingerprint(&self, fingerprint: &str) -> bool {
+        self.fingerprints.get(fingerprint).is_some_and(|known| {
+            let Identified { not_after, not_before, user, id } = known.clone();
+            let groups = Vec::new();
+            self.covers(&ClientCertificate { id, fingerprint: None, user, groups, not_before, not_after, is_ca: false })
+        })
+    }
+
+    /// Keeps the fingerprint of a certificate, if that is revoked. Returns whether that has changed the list.
+    pub fn identify(&mut self, certificate: &ClientCertificate) -> bool {
+        let ClientCertificate { id, fingerprint: Some(fingerprint), user, not_before, not_after, .. } = certificate
+        else {
+            return false;
+        };
+        if !self.covers(certificate) || user.len() > MAX_NAME {
+            return false;
+        }
+        let known = Identified { not_after: *not_after, not_before: *not_before, user: user.clone(), id: id.clone() };
+        self.add_fingerprint(fingerprint, &known)
+    }
+
+    fn add_fingerprint(&mut self, fingerprint: &str, known: &Identified) -> bool {
+        if self.fingerprints.contains_key(fingerprint) {
+            return false;
+        }
+        self.fingerprints.insert(fingerprint.to_owned(), known.clone());
+        if self.fingerprints.len() <= MAX_FINGERPRINTS {
+            return true;
+        }
+        // Every copy drops the same one, so merges still converge.
+        let first = self.fingerprints.iter().min_by_key(|(fingerprint, known)| (*known, *fingerprint));
+        let dropped = first.expect("it is not empty").0.clone();
+        self.fingerprints.remove(&dropped);
+        dropped != fingerprint
     }
 
     /// Returns the time at which a certificate's user was revoked, if that is the only reason to refuse it.
     pub fn cutoff_for(&self, certificate: &ClientCertificate) -> Option<i64> {
-        let user = self.0.get(&certificate.user)?;
+        let user = self.users.get(&certificate.user)?;
         if user.except.contains(&certificate.id) || user.certificates.contains(&certificate.id) {
             return None;
         }
@@ -75,13 +138,13 @@ impl Revocations {
 
     /// Revokes one certificate.
     pub fn revoke(&mut self, certificate: &ClientCertificate) {
-        self.0.entry(certificate.user.clone()).or_default().certificates.insert(certificate.id.clone());
+        self.users.entry(certificate.user.clone()).or_default().certificates.insert(certificate.id.clone());
     }
 
     /// Revokes the certificates that a user has at `now`, and returns the cutoff. That is always later than the user's
     /// previous one, whatever the clock says.
     pub fn revoke_user(&mut self, name: &str, now: i64) -> i64 {
-        let user = self.0.entry(name.to_owned()).or_default();
+        let user = self.users.entry(name.to_owned()).or_default();
         let until = user.until.map_or(now, |previous| now.max(previous.saturating_add(1)));
         user.until = Some(until);
         user.except.clear();
@@ -91,14 +154,14 @@ impl Revocations {
     /// Exempts a certificate from its user's last revocation. Returns whether that has changed the list.
     pub fn exempt(&mut self, certificate: &ClientCertificate) -> bool {
         self.cutoff_for(certificate).is_some()
-            && self.0.get_mut(&certificate.user).is_some_and(|user| user.except.insert(certificate.id.clone()))
+            && self.users.get_mut(&certificate.user).is_some_and(|user| user.except.insert(certificate.id.clone()))
     }
 
     /// Adds what another copy has. Returns whether that has changed this one.
     pub fn merge(&mut self, other: &Revocations) -> bool {
         let mut has_changed = false;
-        for (name, theirs) in &other.0 {
-            let own = self.0.entry(name.clone()).or_default();
+        for (name, theirs) in &other.users {
+            let own = self.users.entry(name.clone()).or_default();
             let before = (own.certificates.len(), own.until, own.except.len());
             own.certificates.extend(theirs.certificates.iter().cloned());
             match own.until.cmp(&theirs.until) {
@@ -108,24 +171,34 @@ impl Revocations {
             }
             has_changed |= before != (own.certificates.len(), own.until, own.except.len());
         }
+        for (fingerprint, known) in &other.fingerprints {
+            has_changed |= self.add_fingerprint(fingerprint, known);
+        }
         has_changed
     }
 
     /// Returns the JSON that the file and the store hold.
     pub fn encode(&self) -> String {
-        let document = Document { checksum: self.checksum(), users: self.0.clone() };
+        let fingerprints =
+            (!self.fingerprints.is_empty()).then(|| (checksum(&self.fingerprints), self.fingerprints.clone()));
+        let document = Document { checksum: checksum(&self.users), users: self.users.clone(), fingerprints };
         serde_json::to_string(&document).expect("its keys are strings") + "\n"
+    }
+
+    /// Returns the bytes that the revocations take in that JSON. The fingerprints have a bound of their own.
+    pub fn revoked_len(&self) -> usize {
+        serde_json::to_vec(&self.users).expect("its keys are strings").len()
     }
 
     /// Reads what [`Self::encode`] wrote.
     pub fn decode(content: &[u8]) -> Result<Self, DamagedList> {
-        let Document { checksum, users } = serde_json::from_slice(content).map_err(|_| DamagedList)?;
-        let list = Revocations(users);
-        if list.checksum() == checksum { Ok(list) } else { Err(DamagedList) }
-    }
-
-    fn checksum(&self) -> String {
-        reload::hash(&serde_json::to_vec(&self.0).expect("its keys are strings"))
+        let document: Document = serde_json::from_slice(content).map_err(|_| DamagedList)?;
+        let is_intact = checksum(&document.users) == document.checksum
+            && document.fingerprints.as_ref().is_none_or(|(sum, fingerprints)| checksum(fingerprints) == *sum);
+        if !is_intact {
+            return Err(DamagedList);
+        }
+        Ok(Revocations { users: document.users, fingerprints: document.fingerprints.unwrap_or_default().1 })
     }
 
     /// Reads the file of a data directory. Only a missing file is an empty list. Blocks.
@@ -164,7 +237,39 @@ mod tests {
 
     fn certificate(id: usize, not_before: i64) -> ClientCertificate {
         let (id, user) = (id.to_string(), "jane".to_owned());
-        ClientCertificate { id, user, groups: Vec::new(), not_before, not_after: i64::MAX, is_ca: false }
+        let fingerprint = Some(format!("of-{id}"));
+        ClientCertificate { id, fingerprint, user, groups: Vec::new(), not_before, not_after: i64::MAX, is_ca: false }
+    }
+
+    #[test]
+    fn fingerprints_follow_their_certificates() {
+        let (mut list, old, new) = (Revocations::default(), certificate(1, 900), certificate(2, 1100));
+        list.revoke_user("jane", 1000);
+        let released = list.encode();
+        assert!(list.identify(&old) && !list.identify(&old) && !list.identify(&new));
+        assert!(list.covers_fingerprint("of-1") && !list.covers_fingerprint("of-2"));
+        assert!(
+            list.encode().starts_with(released.trim_end().strip_suffix('}').expect("an object")),
+            "a rollback reads it"
+        );
+        assert_eq!(Revocations::decode(list.encode().as_bytes()).expect("intact"), list);
+        assert!(Revocations::decode(list.encode().replace("900", "901").as_bytes()).is_err());
+        list.exempt(&old);
+        assert!(!list.covers_fingerprint("of-1"));
+    }
+
+    #[test]
+    fn full_copies_converge() {
+        let [mut one, mut other] = [0, 50].map(|first| {
+            let mut list = Revocations::default();
+            list.revoke_user("jane", 1000);
+            for id in first..first + MAX_FINGERPRINTS {
+                list.identify(&ClientCertificate { not_after: id as i64, ..certificate(id, 0) });
+            }
+            list
+        });
+        assert!(!other.merge(&one) && one.merge(&other));
+        assert_eq!(one, other);
     }
 
     /// Plays every history of six steps. The model knows only their order, and no times.

@@ -10,6 +10,7 @@ use std::{
 };
 
 use async_trait::async_trait;
+use auth::User;
 use generic_server::{
     grants::{CertificateTracker, Grant, NotAdmitted, Withdrawal},
     health::{Check, Unhealthy},
@@ -23,6 +24,9 @@ use tokio_util::sync::CancellationToken;
 const LOAD_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a certificate that may be newer than its user's revocation waits for its exemption to arrive.
 const EXEMPTION_TIMEOUT: Duration = Duration::from_millis(1500);
+/// The number of admitted certificates that are remembered, so that a later revocation finds their fingerprints.
+const MAX_SEEN: usize = 10_000;
+const CREDENTIAL_ID: &str = "authentication.kubernetes.io/credential-id";
 
 type Connections = Mutex<HashMap<u64, (ClientCertificate, Arc<Withdrawal>)>>;
 
@@ -34,6 +38,8 @@ pub struct RevokedCertificates {
     pub(crate) file_error: Mutex<Option<String>>,
     pub(crate) store_error: Mutex<Option<String>>,
     connections: Arc<Connections>,
+    /// By fingerprint. It is locked after `list`.
+    seen: Mutex<HashMap<Option<String>, ClientCertificate>>,
     next_id: AtomicU64,
 }
 
@@ -46,6 +52,7 @@ impl RevokedCertificates {
             file_error: Mutex::default(),
             store_error: Mutex::default(),
             connections: Arc::default(),
+            seen: Mutex::default(),
             next_id: AtomicU64::new(0),
         })
     }
@@ -56,6 +63,15 @@ impl RevokedCertificates {
 
     /// Edits the list. If `change` returns true, the requests of the certificates that it now covers end.
     pub(crate) fn edit(&self, change: impl FnOnce(&mut Revocations) -> bool) {
+        let change = |list: &mut Revocations| {
+            let has_changed = change(list);
+            if has_changed {
+                for certificate in lock(&self.seen).values() {
+                    list.identify(certificate);
+                }
+            }
+            has_changed
+        };
         if !self.list.send_if_modified(change) {
             return;
         }
@@ -69,6 +85,22 @@ impl RevokedCertificates {
             );
             withdrawal.withdraw();
         }
+    }
+
+    fn remember(&self, certificate: &ClientCertificate) {
+        let mut seen = lock(&self.seen);
+        if seen.contains_key(&certificate.fingerprint) {
+            return;
+        }
+        if seen.len() >= MAX_SEEN {
+            // The map's order is arbitrary.
+            let mut is_kept = false;
+            seen.retain(|_, _| {
+                is_kept = !is_kept;
+                is_kept
+            });
+        }
+        seen.insert(certificate.fingerprint.clone(), ClientCertificate { groups: Vec::new(), ..certificate.clone() });
     }
 
     async fn wait_for_exemption(&self, certificate: &ClientCertificate) {
@@ -86,9 +118,12 @@ impl CertificateTracker for RevokedCertificates {
         let certificate = ClientCertificate::from_der(certificate).ok_or(NotAdmitted::Unknown)?;
         let is_loaded = timeout(LOAD_TIMEOUT, self.loaded.cancelled()).await.is_ok();
         self.wait_for_exemption(&certificate).await;
+        self.remember(&certificate);
         // Under this lock, an edit either shows in the list or finds the connection.
         let mut connections = lock(&self.connections);
         if self.list.borrow().covers(&certificate) {
+            drop(connections);
+            self.list.send_if_modified(|list| list.identify(&certificate));
             return Err(NotAdmitted::Revoked(certificate.user));
         }
         if !is_loaded {
@@ -97,6 +132,18 @@ impl CertificateTracker for RevokedCertificates {
         let (id, withdrawal) = (self.next_id.fetch_add(1, Ordering::Relaxed), Arc::<Withdrawal>::default());
         connections.insert(id, (certificate, withdrawal.clone()));
         Ok(Grant::new(withdrawal, Registration { connections: self.connections.clone(), id }))
+    }
+
+    async fn has_revoked_certificate(&self, user: &User) -> bool {
+        let ids = user.extra.iter().filter(|(key, _)| key == CREDENTIAL_ID).flat_map(|(_, ids)| ids);
+        let fingerprints: Vec<&str> = ids.filter_map(|id| id.strip_prefix("X509SHA256=")).collect();
+        if fingerprints.is_empty() {
+            return false;
+        }
+        // Callers cache the answer. If the store's copy is late, the file's has to do.
+        let _ = timeout(LOAD_TIMEOUT, self.loaded.cancelled()).await;
+        let list = self.list.borrow();
+        fingerprints.iter().any(|fingerprint| list.covers_fingerprint(fingerprint))
     }
 }
 

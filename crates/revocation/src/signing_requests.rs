@@ -1,7 +1,7 @@
 //! Exempts the certificates of signing requests that were approved after their user was revoked.
 //!
 //! Signers backdate, so for five minutes their new certificates look older than the revocation. The request tells them
-//! apart, whichever program has signed it.
+//! apart, whichever program has signed it. The requests also show the fingerprints of the certificates that are revoked.
 
 use std::sync::Arc;
 
@@ -28,7 +28,13 @@ pub(crate) async fn follow(revoked: Arc<RevokedCertificates>, requests: Arc<List
         if let Ok(request) = requests.decode(&object.json())
             && let Some(signed) = Signed::of(&request)
         {
-            revoked.edit(|list| signed.is_newer_than_revocation(list) && list.exempt(&signed.certificate));
+            revoked.edit(|list| {
+                if signed.is_newer_than_revocation(list) {
+                    list.exempt(&signed.certificate)
+                } else {
+                    list.identify(&signed.certificate)
+                }
+            });
         }
     };
     let mut follower = requests.cache().follow(Scope::All, Arc::new(Everything));
@@ -109,8 +115,15 @@ mod tests {
             ("a later renewal", 1006, 1006, 1006, true, true),
         ] {
             let (id, user, groups) = (String::new(), "jane".to_owned(), Vec::new());
-            let certificate =
-                ClientCertificate { id, user, groups, not_before: issued - 300, not_after: 0, is_ca: false };
+            let certificate = ClientCertificate {
+                id,
+                fingerprint: None,
+                user,
+                groups,
+                not_before: issued - 300,
+                not_after: 0,
+                is_ca: false,
+            };
             let signed = Signed { certificate, created, approved, is_renewal };
             assert_eq!(signed.is_newer_than_revocation(&list), expect, "{what}");
         }

@@ -132,6 +132,11 @@ pub(super) async fn step(
     if let Some(basis) = request.extensions.remove::<Arc<dyn TokenBasis>>() {
         reply.grants.token = Some(pipeline.front.trackers.tokens.track(&basis));
     }
+    if request.info.group == "authorization.k8s.io"
+        && let Some(tracker) = &pipeline.front.trackers.certificates
+    {
+        request.extensions.insert(tracker.clone());
+    }
     // Unauthenticated HTTP/2 connections are costly, so close them after each response, as upstream does
     // (CVE-2023-44487).
     let is_stranger = outcome.is_err() || request.user.is_anonymous();

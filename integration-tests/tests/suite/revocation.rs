@@ -4,6 +4,7 @@ mod certificates;
 mod colleague;
 mod copies;
 mod lockouts;
+mod reviews;
 mod watches;
 
 use std::{fs, path::Path};

@@ -11,7 +11,7 @@ use configuration::{
 };
 use pki::{REVOKED, Revocations};
 
-/// The size of the list in bytes. It stays well below what etcd accepts, since servers add exemptions.
+/// The size of the revocations in bytes. It stays well below what etcd accepts, since exemptions and fingerprints are added.
 const MAX_LIST_BYTES: usize = 1 << 20;
 /// The server's flags that say where the copies are.
 const USED: [&str; 4] = ["cert-dir", "data-dir", "egress-selector-config-file", "etcd-*"];
@@ -55,7 +55,7 @@ impl Copies {
     /// Merges the list into every copy. The failure of one does not keep it from the other.
     pub(in crate::commands) fn save(self) -> Result<()> {
         let Copies { list, data_dir, etcd } = self;
-        ensure!(list.encode().len() <= MAX_LIST_BYTES, "the list of revoked certificates is full; replace the CA");
+        ensure!(list.revoked_len() <= MAX_LIST_BYTES, "the list of revoked certificates is full; replace the CA");
         let file = data_dir.join("pki").is_dir().then(|| list.save(&data_dir));
         let etcd = etcd.transpose().map(|config| merge_into_etcd(&config?, &list));
         match (file, etcd) {

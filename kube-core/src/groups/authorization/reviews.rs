@@ -63,8 +63,15 @@ impl Judge for AccessReview {
             ReviewSubject::Anybody | ReviewSubject::InNamespace => user_of(&review.object),
         };
         let (info, ignored) = info_of(&review.object);
-        // Callers cache a refusal, so an undecided review has to fail.
-        let decision = auth::decide(&*self.authorizer, &info, &user).await?;
+        // Differs: kubelets and aggregated servers verify certificates themselves, and know no revocations.
+        let decision = if let Some(certificates) = &review.certificates
+            && certificates.has_revoked_certificate(&user).await
+        {
+            Decision::deny("the client certificate is revoked")
+        } else {
+            // Callers cache a refusal, so an undecided review has to fail.
+            auth::decide(&*self.authorizer, &info, &user).await?
+        };
         review.object.set(&["status"], status(decision, &ignored));
         Ok(())
     }
