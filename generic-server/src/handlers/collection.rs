@@ -11,6 +11,7 @@ use super::{
     Target, expiry, external,
     list::{self, Page},
     list_options::{ListOptions, Selection},
+    reused_namespace,
     transform::View,
 };
 
@@ -49,7 +50,7 @@ impl Collection for Cached {
         if expiry::is_list_expired(registry, options).await? {
             return Err(list::expired(registry, options).await);
         }
-        let mut page = list::read_page(registry, view, &target.request.info.namespace, options).await?;
+        let mut page = list::read_page(target, view, options).await?;
         expiry::date_token(registry, options, &mut page.meta)?;
         Ok(page)
     }
@@ -60,6 +61,11 @@ impl Collection for Cached {
             && target.registry.is_expired(revision).await?
         {
             return Ok(Err(expiry::expired_watch(&target.registry, revision)));
+        }
+        if let Start::After(revision) = start
+            && reused_namespace::has_predecessor_since(target, revision).await?
+        {
+            return Ok(Err(reused_namespace::expired()));
         }
         match target.registry.cache().watch(start, options).await {
             Ok(watcher) => Ok(Ok(Feed::Cache(watcher))),

@@ -1,6 +1,6 @@
 //! GET of one object.
 
-use std::pin::pin;
+use std::{pin::pin, time::SystemTime};
 
 use apimachinery::meta::status::Status;
 use audit::Layer;
@@ -10,7 +10,7 @@ use storage::cache::ReadAt;
 use super::{
     Target,
     list_options::{parse_resource_version, parse_revision},
-    point_in_time, span, transform,
+    point_in_time, reused_namespace, span, transform,
 };
 use crate::{offload, response::Response};
 
@@ -22,7 +22,7 @@ pub(super) async fn serve(target: Target) -> Result<Response, Status> {
     }
     let view = transform::View::of_request(&target.request, &target.entry)?;
     let at = match point_in_time::moment(&target.request)? {
-        Some(moment) => ReadAt::Exact(Box::pin(point_in_time::revision(&target.registry, moment)).await?),
+        Some(moment) => Box::pin(past(&target, moment)).await?,
         None => version(&target).map_err(|error| target.request.audit.client_error(error))?,
     };
     let info = &target.request.info;
@@ -37,6 +37,15 @@ pub(super) async fn serve(target: Target) -> Result<Response, Status> {
         return shown.await;
     }
     Box::pin(async { offload::run(&target.request.user.name, pin!(shown)).await }).await?
+}
+
+/// Returns the state at a point in time.
+async fn past(target: &Target, moment: SystemTime) -> Result<ReadAt, Status> {
+    let revision = point_in_time::revision(&target.registry, moment).await?;
+    if reused_namespace::is_state_of_predecessor(target, revision).await? {
+        return Err(reused_namespace::expired());
+    }
+    Ok(ReadAt::Exact(revision))
 }
 
 /// Returns the state that the resourceVersion selects.

@@ -16,7 +16,7 @@ use super::{
     continue_token::ContinueToken,
     converted, expiry,
     list_options::ListOptions,
-    point_in_time, span,
+    point_in_time, reused_namespace, span,
     transform::{ListMeta, View},
 };
 use crate::response::Response;
@@ -65,16 +65,18 @@ pub(super) struct Page {
 }
 
 /// Reads the requested page from the watch cache.
-pub(super) async fn read_page(
-    registry: &Arc<Registry>,
-    view: &View,
-    namespace: &str,
-    options: &ListOptions,
-) -> Result<Page, Status> {
+pub(super) async fn read_page(target: &Target, view: &View, options: &ListOptions) -> Result<Page, Status> {
+    let (registry, namespace) = (&target.registry, target.request.info.namespace.as_str());
     let at = match options.at.filter(|_| options.continuation.is_none()) {
         Some(moment) => ReadAt::Exact(point_in_time::revision(registry, moment).await?),
         None => options.read_at()?,
     };
+    if let ReadAt::Exact(revision) = at
+        && reused_namespace::is_state_of_predecessor(target, revision).await?
+    {
+        let is_continued = options.continuation.is_some();
+        return Err(if is_continued { expired(registry, options).await } else { reused_namespace::expired() });
+    }
     let (prefix, limit) = (registry.namespace_prefix(namespace), page_size(registry, options));
     let start = options.continuation.as_ref().map(|c| format!("{prefix}{}", c.start));
     let key = only_name(registry, namespace, options).map(|name| format!("{prefix}{name}"));

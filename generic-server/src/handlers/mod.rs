@@ -20,6 +20,7 @@ mod patch;
 mod permission;
 mod point_in_time;
 mod read_ahead;
+mod reused_namespace;
 pub mod scale;
 mod scale_fields;
 mod scale_view;
@@ -53,6 +54,7 @@ use http::Method;
 pub use list::set_uncached;
 pub use registry::decode::{check_namespace, conform};
 use registry::{Registry, Written, features::Features, resource::SubresourceKind};
+pub use reused_namespace::set_namespaces;
 pub(crate) use serialization::Serialization;
 
 use crate::{memory, offload, request::Request, response, response::Response, table::TableEntry};

@@ -4,6 +4,7 @@ mod certificates;
 mod colleague;
 mod copies;
 mod lockouts;
+mod namespaces;
 mod reviews;
 mod watches;
 

@@ -1,4 +1,4 @@
-//! Sets up what takes access away: revoked certificates, and the permissions of open watches.
+//! Sets up what takes access away: revoked certificates, the permissions of open watches, and deleted namespaces.
 
 use std::sync::Arc;
 
@@ -31,6 +31,7 @@ impl Revocation {
         let (config, stop) = (assembly.config, assembly.lifecycle.close_connections());
         let stored = StoredList::new(storage.stores.main.clone(), &config.storage.prefix);
         revocation::follow(&self.certificates, config.data_dir.clone(), stored, &storage.listers, stop);
+        generic_server::handlers::set_namespaces(storage.listers.of("", "namespaces"));
         let mut trackers = Trackers { certificates: Some(self.certificates.clone()), ..Trackers::default() };
         if let Some(watches) = self.watches {
             watches.follow(stop);

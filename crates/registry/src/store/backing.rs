@@ -90,6 +90,12 @@ pub struct Placement {
 }
 
 impl Placement {
+    /// Returns whether two resources are known to share their revisions.
+    pub fn is_in_same_store(&self, one: &Resource, other: &Resource) -> bool {
+        let store = |row: &Resource| self.other(GrRef::new(&row.group, &row.plural)).map(|it| Arc::as_ptr(it).addr());
+        self.others.is_empty() || store(one) == store(other)
+    }
+
     fn other(&self, resource: GrRef<'_>) -> Option<&Arc<dyn Store>> {
         let together = STORED_TOGETHER.iter().find(|[stored, _]| *stored == resource);
         self.others.get(&together.map_or(resource, |[_, with]| *with).to_owned())
