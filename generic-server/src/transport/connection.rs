@@ -3,6 +3,7 @@
 use std::{
     any::Any,
     convert::Infallible,
+    future::ready,
     io,
     net::SocketAddr,
     pin::pin,
@@ -11,6 +12,7 @@ use std::{
 };
 
 use arc_swap::ArcSwapOption;
+use futures_util::future::Either;
 use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode, header};
 use hyper::{
     body::{Body as _, Incoming},
@@ -51,7 +53,7 @@ use crate::{
     activity::{Activity, InUse},
     body::BodyError,
     grants::Grant,
-    unauthenticated::{Guest, OpenRequest, UnauthenticatedConnections},
+    unauthenticated::{Guest, OpenRequest, Scheduled, UnauthenticatedConnections},
 };
 
 /// The timeout for a client to finish its handshake or request headers (upstream: 32 s).
@@ -370,9 +372,17 @@ where
     let service = service_fn(move |mut request: Request<Incoming>| {
         let expectation = interim.expected_by(request.headers_mut());
         let (server, peer, signal) = (Arc::clone(&server), peer.clone(), Arc::clone(&signal));
-        let in_use = used.begin().costing(peer.count(|| request_cost(&request)));
+        let cost = peer.count(|| request_cost(&request));
+        let scheduled = cost.as_ref().map(OpenRequest::schedule);
+        let in_use = used.begin().costing(cost);
+        if matches!(scheduled, Some(None)) {
+            return Either::Left(Box::pin(ready(Ok(try_later(in_use)))));
+        }
         // Boxed: a request's future is large, and hyper moves it several times before it runs.
-        Box::pin(async move {
+        Either::Right(Box::pin(async move {
+            if !scheduled.flatten().is_none_or(Scheduled::start) {
+                return Ok(try_later(in_use));
+            }
             let response = pin!(respond(&server, request, peer, in_use));
             let mut response = match expectation {
                 Some(expectation) => expectation.answer(response).await,
@@ -384,7 +394,7 @@ where
             }
             hpack::mark_unique(response.headers_mut());
             Ok::<_, Infallible>(response)
-        })
+        }))
     });
     let mut connection = pin!(http.serve_connection(TokioIo::new(frames), service));
     let mut held = pin!(held_by_streams(&lifecycle, &usage));
@@ -570,6 +580,16 @@ fn try_elsewhere() -> Response<Body> {
     headers.insert(header::CONNECTION, HeaderValue::from_static("close"));
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
     headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+    response
+}
+
+/// Builds the response to a request for which an unauthenticated connection has no room.
+fn try_later(mut in_use: InUse) -> Response<Sending> {
+    in_use.responds();
+    let body = Body::full("Too many requests, please try again later.\n");
+    let mut response = Response::new(Sending { body, in_use: Arc::new(in_use) });
+    *response.status_mut() = StatusCode::TOO_MANY_REQUESTS;
+    response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from_static("1"));
     response
 }
 

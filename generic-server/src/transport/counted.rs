@@ -24,6 +24,8 @@ const ORDINARY_HEAD: usize = 512;
 const HEAD_BYTE_COST: usize = 16;
 /// How many bytes the kernel holds for a client that does not read. It would otherwise take megabytes.
 const KERNEL_BACKLOG: u32 = 16 << 10;
+/// How many bytes an evicted connection may still bring, since its credentials may have been waiting for a thread.
+const LAST_WORDS: usize = 8 << 10;
 
 /// Estimates the memory that a request takes until it is answered, in bytes. With HPACK, its input is no measure of that.
 pub(super) fn request_cost<B>(request: &Request<B>) -> usize {
@@ -40,13 +42,15 @@ pub(super) struct Counted {
     guest: Guest,
     /// The bytes written before the connection was authenticated.
     written: usize,
+    /// The bytes read since its eviction.
+    last_words: usize,
     limits_backlog: bool,
     is_blocked: bool,
 }
 
 impl Counted {
     pub(super) fn new(stream: TcpStream, guest: Guest) -> Self {
-        Counted { stream, guest, written: 0, limits_backlog: false, is_blocked: false }
+        Counted { stream, guest, written: 0, last_words: 0, limits_backlog: false, is_blocked: false }
     }
 
     fn write(
@@ -89,14 +93,17 @@ fn limit_backlog(_stream: &TcpStream, _bytes: u32) {}
 
 impl AsyncRead for Counted {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        if self.guest.is_evicted() {
+        let is_evicted = self.guest.is_evicted();
+        if is_evicted && self.last_words > LAST_WORDS {
             // Its task closes it next, unless a request that was already read authenticates it.
             cx.waker().wake_by_ref();
             return Poll::Pending;
         }
         let before = buf.filled().len();
         ready!(Pin::new(&mut self.stream).poll_read(cx, buf))?;
-        self.guest.received(buf.filled().len() - before);
+        let count = buf.filled().len() - before;
+        self.last_words += if is_evicted { count } else { 0 };
+        self.guest.received(count);
         Poll::Ready(Ok(()))
     }
 }

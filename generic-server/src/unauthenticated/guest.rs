@@ -1,13 +1,13 @@
 //! What one unauthenticated connection holds, and the place that this gives it among the others.
 
 use std::sync::{
-    Arc, Mutex, PoisonError,
+    Arc, Mutex, MutexGuard, PoisonError,
     atomic::{AtomicBool, Ordering::Relaxed},
 };
 
 use tokio::time::Instant;
 
-use super::{Eviction, Held, IpAddr, STORM, UNIT, UnauthenticatedConnections, Waiting};
+use super::{Eviction, Held, IpAddr, STORM, UNIT, UnauthenticatedConnections, Waiting, busy};
 
 /// The cost of a connection that has requests, in bytes.
 const CONNECTION: usize = 2 * UNIT;
@@ -68,6 +68,12 @@ pub(crate) struct Visit(Guest);
 
 /// Counts a request against its connection until dropped.
 pub(crate) struct OpenRequest {
+    guest: Guest,
+    bytes: usize,
+}
+
+/// Counts a request that waits for a thread, until dropped.
+pub(crate) struct Scheduled {
     guest: Guest,
     bytes: usize,
 }
@@ -146,11 +152,20 @@ impl Guest {
         }
     }
 
+    /// Returns whether it is evicted, and has already been answered as a stranger. Further requests are not worth running.
+    fn is_hopeless(&self) -> bool {
+        self.0.eviction.is_due.load(Relaxed) && self.load().has_response
+    }
+
+    fn load(&self) -> MutexGuard<'_, Load> {
+        self.0.load.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     fn update(&self, change: impl FnOnce(&mut Load)) {
         if self.is_known() {
             return;
         }
-        let mut load = self.0.load.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut load = self.load();
         let was_busy = load.is_busy();
         change(&mut load);
         if was_busy && !load.is_busy() {
@@ -208,6 +223,18 @@ impl Guest {
 }
 
 impl OpenRequest {
+    /// Lets the request wait for a thread, unless too many do. A connection's only request always may.
+    pub(crate) fn schedule(&self) -> Option<Scheduled> {
+        let (guest, bytes) = (self.guest.clone(), self.bytes);
+        let backlog = &guest.0.strangers.backlog;
+        let is_full = backlog.load(Relaxed) > busy::budget() / 2 && guest.load().requests > bytes;
+        if is_full || guest.is_hopeless() {
+            return None;
+        }
+        backlog.fetch_add(bytes, Relaxed);
+        Some(Scheduled { guest, bytes })
+    }
+
     /// Records that the request has a response, so the server now waits for the client.
     pub(crate) fn responds(&self) {
         self.guest.update(|load| load.has_response = true);
@@ -232,6 +259,19 @@ impl Drop for OpenRequest {
                 load.blocked += self.bytes;
             }
         });
+    }
+}
+
+impl Scheduled {
+    /// Ends the wait, and returns whether the request should still run.
+    pub(crate) fn start(self) -> bool {
+        !self.guest.is_hopeless()
+    }
+}
+
+impl Drop for Scheduled {
+    fn drop(&mut self) {
+        self.guest.0.strangers.backlog.fetch_sub(self.bytes, Relaxed);
     }
 }
 

@@ -19,7 +19,7 @@ use std::{
     net::{IpAddr, Ipv6Addr},
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicBool, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
     },
     time::Duration,
 };
@@ -34,7 +34,7 @@ use tokio::{
 };
 
 use self::busy::BusyConnections;
-pub(crate) use self::guest::{Guest, OpenRequest, Unsent, Visit};
+pub(crate) use self::guest::{Guest, OpenRequest, Scheduled, Unsent, Visit};
 
 /// The cost of a connection that has sent little or nothing, in bytes.
 const UNIT: usize = 16 << 10;
@@ -65,6 +65,8 @@ pub(crate) struct UnauthenticatedConnections {
     queued: Notify,
     /// Each socket that waits for its first byte has a clone.
     silent: Arc<()>,
+    /// The bytes of the requests that wait for a thread. Closing their connections frees them only once they get one.
+    backlog: AtomicUsize,
 }
 
 /// The connections that the server is waiting on, and those queued for admission.

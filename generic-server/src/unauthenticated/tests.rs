@@ -244,6 +244,38 @@ async fn newcomer_outlasts_small_and_large_holders() {
 }
 
 #[test]
+fn backlog_outlasts_its_connections() {
+    let connections = Arc::new(UnauthenticatedConnections::default());
+    let mut backlog = Vec::new();
+    for _ in 0..1000 {
+        let visit = visit(&connections, FLOOD);
+        let requests: Vec<_> = (0..100).map(|_| request(&visit)).collect();
+        backlog.extend(requests.iter().filter_map(OpenRequest::schedule));
+    }
+    assert_eq!(backlog.len(), busy::budget() / UNIT + 1);
+    let probe = visit(&connections, FLOOD);
+    assert!(request(&probe).schedule().is_some_and(Scheduled::start));
+    drop(backlog);
+    assert_eq!(connections.backlog.load(Relaxed), 0);
+}
+
+#[test]
+fn evicted_stranger_runs_no_more_requests() {
+    for is_answered in [false, true] {
+        let connections = Arc::new(UnauthenticatedConnections::default());
+        let visit = visit(&connections, FLOOD);
+        let (first, second) = (request(&visit), request(&visit));
+        let scheduled = second.schedule().expect("there is room");
+        if is_answered {
+            first.responds();
+        }
+        let _unsent = first.unsent(busy::budget());
+        assert!(visit.guest().is_evicted());
+        assert_eq!(scheduled.start(), !is_answered, "a first request may still authenticate it");
+    }
+}
+
+#[test]
 fn buffers_count_after_their_request() {
     let connections = Arc::new(UnauthenticatedConnections::default());
     let visit = visit(&connections, FLOOD);
