@@ -4,6 +4,8 @@ mod certificates;
 mod colleague;
 mod copies;
 mod lockouts;
+mod namespaces;
+mod reviews;
 mod watches;
 
 use std::{fs, path::Path};
