@@ -103,7 +103,7 @@ class Steps:
         else:
             printed = site.run("restore", str(file), f"--data-dir={site.data}", "--force")
         commands = re.findall(r"^\s*kube-apiserver (--.*)$", printed, re.MULTILINE)
-        require(len(commands) == 1, Check.COMMAND, f"`restore` prints no command, or several: {printed}")
+        require(len(commands) == 2, Check.COMMAND, f"`restore` does not print two commands: {printed}")
         site.server.arguments[1:] = shlex.split(commands[0])
         site.start()
         self._model.restore(saved)

@@ -119,7 +119,7 @@ class Installation:
             # Such a server would not become ready.
             if "unreadable" in output:
                 return Restore(output, {SECRETS: "unreadable"})
-            self.spare.start("--backup-url=")
+            self.spare.start()
             self._states[identity] = read_state(self.spare)
             self.spare.server.end()
         return Restore(output, self._states[identity], generation, revision)

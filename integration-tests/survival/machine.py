@@ -106,9 +106,9 @@ class Machine:
         """Runs the command that `restore` has printed, without further backups."""
         assert outcome[0], outcome[1]
         self.flags = printed_flags(outcome[1])
-        self.start("--backup-url=")
+        self.start()
 
 
 def printed_flags(output: str) -> list[str]:
-    """Returns the flags of the command that `restore` has printed."""
-    return shlex.split(re.findall(r"^\s*kube-apiserver (--.*)$", output, re.MULTILINE)[0])
+    """Returns the flags of the first command that `restore` has printed, with the continuous backup turned off."""
+    return [*shlex.split(re.findall(r"^\s*kube-apiserver (--.*)$", output, re.MULTILINE)[0]), "--backup-url="]

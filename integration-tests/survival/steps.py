@@ -86,7 +86,7 @@ def clone(site: Installation, _: Random) -> None:
 
 
 def drill(site: Installation, random: Random) -> None:
-    """Restores beside the quiet original, and runs the printed command, or by mistake one with the original's URL."""
+    """Restores beside the quiet original, and runs a copy that writes, without or with the original's URL."""
     succeeded, output = _restore_to_spare(site)
     if succeeded:
         site.spare.flags = printed_flags(output)
