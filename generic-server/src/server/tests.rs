@@ -82,7 +82,7 @@ fn standalone_with(directory: &TempDir, more: &[&str]) -> Builder {
     let mut options = Options::parse(flags.iter().chain(more)).expect("valid flags");
     options.serving.cert_dir = directory.path().join("certificates");
     options.storage.data_dir = directory.path().to_owned();
-    let tokens = StaticTokens::parse("tokens", "", Arc::new([])).expect("no tokens");
+    let tokens = StaticTokens::parse("tokens", "t,tester,1", Arc::new([])).expect("a token");
     ApiServer::builder("test").options(options).authenticator(Arc::new(tokens)).authorizer(Arc::new(Mode::AlwaysAllow))
 }
 

@@ -96,7 +96,11 @@ async fn proxy_passes_an_upgrade() {
     let resource = jars(Backend::new(())).proxy_subresource("site", move |_| std::future::ready(Ok(target.clone())));
     let (server, _files) = serving(group(resource)).await;
     let url = format!("https://{}{JARS}/a/site", server.address()).parse().expect("a URL");
-    let headers = [(http::header::CONNECTION, "Upgrade"), (http::header::UPGRADE, "echo")];
+    let headers = [
+        (http::header::CONNECTION, "Upgrade"),
+        (http::header::UPGRADE, "echo"),
+        (http::header::AUTHORIZATION, "Bearer t"),
+    ];
     let headers = headers.map(|(name, value)| (name, http::HeaderValue::from_static(value))).into_iter().collect();
     let client = outbound::plain_client(None).expect("a client");
     let answer = crate::proxy::upgrade::ask(&client, http::Method::GET, url, headers).await.expect("an answer");
