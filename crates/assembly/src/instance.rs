@@ -168,7 +168,10 @@ fn debug_socket(path: &Path, environment: &Environment) -> Result<Option<DebugSo
     let dir = path.parent().filter(|dir| !is_unset(dir)).unwrap_or(Path::new("."));
     environment.effect(
         || DebugSocket::bind(path, logging::set_verbosity).map_err(failed),
-        || dir.metadata().map_err(failed).and_then(|_| writable(dir, true).context("--debug-socket-path")),
+        || {
+            dir.metadata().and_then(|_| DebugSocket::is_left_at(path)).map_err(failed)?;
+            writable(dir, true).context("--debug-socket-path")
+        },
     )
 }
 

@@ -4,6 +4,7 @@
 use std::{
     convert::Infallible,
     io,
+    os::unix::fs::FileTypeExt as _,
     path::{Path, PathBuf},
     sync::Arc,
     time::{Duration, Instant},
@@ -45,14 +46,26 @@ pub struct DebugSocket {
 }
 
 impl DebugSocket {
-    /// Binds the socket, replacing any file at its path.
+    /// Returns whether a socket is at the path, as a killed server leaves one.
+    ///
+    /// # Errors
+    /// Something else is there.
+    pub fn is_left_at(path: &Path) -> io::Result<bool> {
+        match path.symlink_metadata() {
+            Ok(found) if found.file_type().is_socket() => Ok(true),
+            Ok(_) => Err(io::Error::other("it exists and is not a socket; choose another path")),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Binds the socket, replacing an old one. Differs: upstream deletes any file at the path.
     ///
     /// # Errors
     /// The path cannot be bound.
     pub fn bind(path: &Path, set_verbosity: SetVerbosity) -> io::Result<Self> {
-        match std::fs::remove_file(path) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            _ => {}
+        if Self::is_left_at(path)? {
+            std::fs::remove_file(path)?;
         }
         let listener = UnixListener::bind(path)?;
         Ok(DebugSocket { path: path.to_owned(), listener, verbosity: Arc::new(Verbosity(set_verbosity)) })
@@ -155,7 +168,10 @@ mod tests {
     async fn whoever_may_open_the_socket_sees_profiles_and_nothing_else() {
         let dir = tempfile::tempdir().expect("a folder");
         let path = dir.path().join("debug.sock");
-        std::fs::write(&path, "an old one").expect("it is written");
+        std::fs::write(&path, "notes").expect("it is written");
+        assert!(DebugSocket::bind(&path, |_| Ok(())).is_err());
+        std::fs::remove_file(&path).expect("the file was spared");
+        drop(UnixListener::bind(&path).expect("an old socket"));
         let socket =
             DebugSocket::bind(
                 &path,
