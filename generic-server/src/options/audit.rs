@@ -88,7 +88,10 @@ impl AuditLog {
             })
         };
         let max_age_days = count("audit-log-maxage");
-        let max_backups = usize::try_from(count("audit-log-maxbackup")).unwrap_or(usize::MAX);
+        // Differs: upstream's default count deletes files that are younger than the given age.
+        let keeps_by_age = flags.is_given("audit-log-maxage") && !flags.is_given("audit-log-maxbackup");
+        let max_backups = if keeps_by_age { 0 } else { count("audit-log-maxbackup") };
+        let max_backups = usize::try_from(max_backups).unwrap_or(usize::MAX);
         let max_bytes = count("audit-log-maxsize").saturating_mul(MEGABYTE);
         let file = (path != "-").then(|| LogFile {
             path: path.into(),

@@ -90,7 +90,7 @@ const DECLARED: &[Flag] = &[
     row("Auditing", "audit-log-compress", Bool, "", "Compress rotated audit log files with gzip."),
     row("Auditing", "audit-log-format", String, "json", "Format of the audit log: json or legacy."),
     row("Auditing", "audit-log-maxage", Int, "366", "Number of days to retain rotated audit log files."),
-    row("Auditing", "audit-log-maxbackup", Int, "100", "Maximum number of rotated audit log files to retain."),
+    row("Auditing", "audit-log-maxbackup", Int, "100", "Maximum number of rotated audit log files to retain. The default does not apply if you pass --audit-log-maxage."),
     row("Auditing", "audit-log-maxsize", Int, "100", "Size in megabytes at which the audit log is rotated."),
     row("Auditing", "audit-log-mode", String, "blocking", "Delivery mode of the audit log: batch (asynchronous), blocking, or blocking-strict (a request fails if it cannot be audited)."),
     row("Auditing", "audit-log-path", String, "", "File to write the audit log to, or - for standard output. Requires --audit-policy-file to record anything."),

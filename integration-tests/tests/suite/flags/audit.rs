@@ -76,6 +76,21 @@ fn audit_log_keeps_the_newest_backups() {
 }
 
 #[test]
+fn given_age_lifts_the_default_count() {
+    let name = |year: u32, minute: u32| format!("audit-{year}-01-01T{:02}-{:02}-00.000.log", minute / 60, minute % 60);
+    let names = Vec::from_iter([name(1971, 0)].into_iter().chain((0..120).map(|minute| name(2020, minute))));
+    let files = Vec::from_iter(names.iter().map(|name| (name.as_str(), "")).chain([("policy", POLICY)]));
+    let flags = "--audit-policy-file={dir}/policy --audit-log-path={dir}/audit.log --audit-log-maxsize=1 \
+                 --audit-log-maxage=18000";
+    let mut server = start(flags, &files);
+    create_large(&server);
+    create_large(&server);
+    server.in_the_end("the expired one is removed", || !server.dir().join(&names[0]).exists());
+    server.terminate();
+    assert!(names[1..].iter().all(|name| server.dir().join(name).exists()));
+}
+
+#[test]
 fn audit_log_is_batched_truncated_and_flushed() {
     let flags = "--audit-policy-file={dir}/policy --audit-log-path={dir}/audit.log --audit-log-mode=batch \
                  --audit-log-batch-max-size=2 --audit-log-batch-max-wait=1h --audit-log-truncate-enabled \
