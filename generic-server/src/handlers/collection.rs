@@ -67,6 +67,10 @@ impl Collection for Cached {
         {
             return Ok(Err(reused_namespace::expired()));
         }
+        let start = match start {
+            Start::Initial(at) => Start::Initial(reused_namespace::after_predecessor(target, at).await),
+            other => other,
+        };
         match target.registry.cache().watch(start, options).await {
             Ok(watcher) => Ok(Ok(Feed::Cache(watcher))),
             Err(error @ (CacheError::Expired { .. } | CacheError::TooLarge { .. })) => Ok(Err(read_error(&error))),

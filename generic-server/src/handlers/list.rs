@@ -69,7 +69,7 @@ pub(super) async fn read_page(target: &Target, view: &View, options: &ListOption
     let (registry, namespace) = (&target.registry, target.request.info.namespace.as_str());
     let at = match options.at.filter(|_| options.continuation.is_none()) {
         Some(moment) => ReadAt::Exact(point_in_time::revision(registry, moment).await?),
-        None => options.read_at()?,
+        None => reused_namespace::after_predecessor(target, options.read_at()?).await,
     };
     if let ReadAt::Exact(revision) = at
         && reused_namespace::is_state_of_predecessor(target, revision).await?

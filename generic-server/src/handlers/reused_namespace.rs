@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use apimachinery::{codec::scan, meta::status::Status};
+use apimachinery::{Str, codec::scan, meta::status::Status};
 use registry::{Lister, read_error};
 use server_local::ServerLocal;
 use storage::{
@@ -50,25 +50,50 @@ pub(super) async fn has_predecessor_since(target: &Target, revision: Revision) -
     Box::pin(async {
         let name = &target.request.info.namespace;
         let Some(created) = created_after(&namespaces, name, revision).await? else { return Ok(false) };
-        let options = WatchOptions {
-            scope: Scope::Object { namespace: None, name: name.clone() },
-            filter: Arc::new(Everything),
-            bookmarks: false,
-            initial_events_end: false,
-            timeout: Some(HISTORY_TIMEOUT),
-        };
-        let mut changes = match namespaces.cache().watch(Start::After(revision), options).await {
-            Ok(changes) => changes,
-            Err(error) => return unless_expired(&error),
-        };
-        // A client may well have listed a namespace before it existed.
-        let is_first = matches!(
-            changes.next().await,
-            Some(Ok(WatchEvent::Object { kind: EventType::Added, object, .. })) if object.revision() == created
-        );
-        Ok(!is_first)
+        was_replaced(&namespaces, name, revision, created).await
     })
     .await
+}
+
+/// Makes a read consistent if the cache could answer it with a revision from which no watch may begin. On etcd, the cache
+/// of a quiet resource keeps an old revision, and an informer would list and get 410 in a loop.
+pub(super) async fn after_predecessor(target: &Target, at: ReadAt) -> ReadAt {
+    if !matches!(at, ReadAt::Any | ReadAt::NotOlderThan(_)) {
+        return at;
+    }
+    let (name, revision) = (&target.request.info.namespace, target.registry.cache().revision());
+    let Some(namespaces) = namespaces_to_ask(target, revision) else { return at };
+    // Only the cache is asked, since such a read must work without the store.
+    let key = namespaces.key("", name);
+    let created = namespaces.cache().synced().ok().and_then(|all| Some(all.get(&key)?.object()?.create_revision()));
+    let is_asked_later = |created| matches!(at, ReadAt::NotOlderThan(asked) if asked >= created);
+    let Some(created) = created.filter(|created| *created > revision && !is_asked_later(*created)) else { return at };
+    if Box::pin(was_replaced(&namespaces, name, revision, created)).await.unwrap_or(false) {
+        ReadAt::Latest
+    } else {
+        at
+    }
+}
+
+/// Returns whether anything has happened to a name after `revision`, and before its namespace was `created`.
+async fn was_replaced(namespaces: &Lister, name: &Str, revision: Revision, created: Revision) -> Result<bool, Status> {
+    let options = WatchOptions {
+        scope: Scope::Object { namespace: None, name: name.clone() },
+        filter: Arc::new(Everything),
+        bookmarks: false,
+        initial_events_end: false,
+        timeout: Some(HISTORY_TIMEOUT),
+    };
+    let mut changes = match namespaces.cache().watch(Start::After(revision), options).await {
+        Ok(changes) => changes,
+        Err(error) => return unless_expired(&error),
+    };
+    // A client may well have listed a namespace before it existed.
+    let is_first = matches!(
+        changes.next().await,
+        Some(Ok(WatchEvent::Object { kind: EventType::Added, object, .. })) if object.revision() == created
+    );
+    Ok(!is_first)
 }
 
 /// Returns the namespaces, unless their cache already shows that the request's is not newer than a revision.

@@ -46,7 +46,13 @@ fn check(server: &Server) {
     remove(server);
     assert!(exact(&secrets, old).text().contains("older"), "nobody has the name");
     let reused = revision(&server.made(NAMESPACES, named("team")));
+    server.in_the_end("the namespace is cached", || {
+        let cached = server.request("GET", &format!("{TEAM}?resourceVersion=0"), None);
+        cached.status == 200 && revision(&cached.json()) == reused
+    });
+    let listed = revision(&server.request("GET", &format!("{secrets}?resourceVersion=0"), None).json());
     let last = revision(&server.made(&secrets, named("new")));
+    assert_eq!(first_event(server, &secrets, listed)["metadata"]["name"], "new", "an informer can watch");
 
     let mut had_predecessor = Vec::new();
     for at in before..last {
