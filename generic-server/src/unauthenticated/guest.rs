@@ -46,7 +46,10 @@ struct Load {
     unsent: usize,
     /// What waits for room in its socket.
     blocked: usize,
+    /// Whether it has ever been answered.
     has_response: bool,
+    /// Whether it has been answered since it last had nothing to answer.
+    is_responding: bool,
 }
 
 impl Load {
@@ -171,6 +174,7 @@ impl Guest {
         if was_busy && !load.is_busy() {
             load.kept = load.kept.max(load.read.min(INPUT_BUFFERS));
             load.read = 0;
+            load.is_responding = false;
         }
         let mut waiting = self.0.strangers.lock();
         // Both are checked under the lock, so that a connection that has left does not return.
@@ -183,7 +187,7 @@ impl Guest {
     fn place(&self, load: &Load, waiting: &mut Waiting) {
         let Inner { id, network, eviction, .. } = &*self.0;
         let units = 1 + load.input() / UNIT;
-        let awaits_server = load.requests > 0 && !load.has_response;
+        let awaits_server = load.requests > 0 && !load.is_responding;
         let may_idle = if awaits_server {
             load.bytes() <= IDLE_REQUESTS
         } else {
@@ -237,7 +241,7 @@ impl OpenRequest {
 
     /// Records that the request has a response, so the server now waits for the client.
     pub(crate) fn responds(&self) {
-        self.guest.update(|load| load.has_response = true);
+        self.guest.update(|load| (load.has_response, load.is_responding) = (true, true));
     }
 
     /// Counts a part of the response, unless the connection has been authenticated.

@@ -213,6 +213,19 @@ fn idle_connections_take_no_room_and_are_bounded() {
     assert!(connections.lock().idle.is_empty());
 }
 
+#[test]
+fn later_request_awaits_the_server_too() {
+    let connections = Arc::new(UnauthenticatedConnections::default());
+    let probe = visit(&connections, FLOOD);
+    for _ in 0..2 {
+        let open = request(&probe);
+        assert_eq!(connections.lock().units, 0, "it is not evicted for the server's delay");
+        open.responds();
+        drop(open);
+        assert_eq!(connections.lock().units, 1);
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn answered_connection_stays_in_room() {
     let connections = Arc::new(UnauthenticatedConnections::default());
