@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use pki::{REVOKED, Revocations};
+use pki::{Issued, REVOKED, Revocations};
 use storage::{Event, Expect, Revision, Sink};
 use thread_safe::lock;
 use tokio::sync::Notify;
@@ -38,6 +38,11 @@ fn merge_file(revoked: &RevokedCertificates, data_dir: &Path, is_read_only: bool
         Err(error) => return report(&revoked.file_error, error.to_string()),
     }
     *lock(&revoked.file_error) = None;
+    // An earlier release drops the fingerprints when it rewrites the list. `revoke --list` reports a damaged record.
+    if !revoked.subscribe().borrow().is_empty() {
+        let issued = Issued::load(data_dir).unwrap_or_default().certificates;
+        revoked.edit(|list| issued.iter().filter(|certificate| list.identify(certificate)).count() > 0);
+    }
     let list = revoked.subscribe().borrow().clone();
     // A server on etcd need not have a directory.
     if !is_read_only

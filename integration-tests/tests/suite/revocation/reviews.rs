@@ -29,6 +29,21 @@ fn comes_to_be_denied(server: &Server, identity: &Issued) {
 }
 
 #[test]
+fn dropped_fingerprints_are_found_again() {
+    let mut server = Server::start();
+    let jane = issue(&server, "jane");
+    server.terminate();
+    run(&server, &["revoke", "--user=jane"]);
+    // As an earlier release writes the list.
+    let file = server.data().join("pki/revoked.json");
+    let mut list: serde_json::Value = serde_json::from_slice(&fs::read(&file).expect("a list")).expect("JSON");
+    list.as_object_mut().expect("an object").remove("fingerprints").expect("fingerprints");
+    fs::write(&file, list.to_string()).expect("written");
+    server.run();
+    comes_to_be_denied(&server, &jane);
+}
+
+#[test]
 fn issued_certificates_are_denied_unseen() {
     let mut server = Server::start();
     let [jane, spared, kim] = ["jane", "jane", "kim"].map(|user| issue(&server, user));
