@@ -193,7 +193,7 @@ fn settle_keys(server: &mut Server) -> [String; 4] {
     server.run();
     assert!(command(server, &["certificate", "--service=a", "--secret=a"]).0);
     let inventory = || fs::read_to_string(server.data().join("store/inventory")).unwrap_or_default();
-    let has_token_key = || inventory().contains("pki/sa.key") && fs::exists(path(server, "sa.key")).unwrap();
+    let has_token_key = || inventory().contains("pki/sa.key") && fs::exists(path(server, "sa.key")).expect("readable");
     server.in_the_end("the token key is made", has_token_key);
     server.terminate();
     PAIRS.map(|[private, _]| read(server, private))
