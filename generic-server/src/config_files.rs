@@ -73,10 +73,9 @@ impl KnownResources {
                 let group = if ["v1", "core"].contains(&group) { "" } else { group };
                 let of_group = known().filter(|(known, _)| *known == group).map(|(_, resource)| resource);
                 // As in `secrets,configmaps` or `v1/secrets`.
-                let parts =
-                    || resource.split([',', '/', ' ']).filter_map(|part| known().find(|it| *it == (group, part)));
-                let part = || parts().min_by_key(|(_, part)| *part != "secrets");
-                nearest(resource, of_group).map(|resource| (group, resource)).or_else(part)
+                let parts = resource.split([',', '/', ' ']).filter_map(|part| known().find(|it| *it == (group, part)));
+                let part = parts.min_by_key(|(_, part)| *part != "secrets");
+                part.or_else(|| Some((group, nearest(resource, of_group)?)))
             }),
         };
         let meant = meant.map(full);

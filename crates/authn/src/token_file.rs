@@ -103,10 +103,14 @@ fn read(file: &str, text: &str) -> Result<HashMap<Str, Arc<User>>, TokenFileErro
     let records = csv::records(text).map_err(|error| TokenFileError::Csv { file: file.to_owned(), error })?;
     for csv::Record { line, fields } in records {
         // A spreadsheet may have quoted a comment.
-        if fields.first().is_some_and(|first| first.starts_with('#')) || is_header(&fields) {
+        if fields.first().is_some_and(|first| first.starts_with('#')) {
             continue;
         }
         let warn = |cause: &str| tracing::warn!("{file}: line {line}: {cause}");
+        if is_header(&fields) {
+            warn("this is taken for a header row, and skipped; start it with # if it is one");
+            continue;
+        }
         mistakes(&fields).for_each(warn);
         let [token, name, uid, ..] = fields.as_slice() else {
             return Err(TokenFileError::TooFewColumns { file: file.to_owned(), found: fields.len(), line });

@@ -15,11 +15,14 @@ use storage::{
     Revision,
     cache::{CacheEntry, CacheError, EventType, Everything, ReadAt, Scope, Start, WatchEvent, WatchOptions},
 };
+use tokio::time::timeout;
 
 use super::Target;
 
 /// How long a watch waits for the history of its namespace.
 const HISTORY_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a read that the cache may answer waits for the store, since it must also work without it.
+const STORE_TIMEOUT: Duration = Duration::from_secs(1);
 
 static NAMESPACES: ServerLocal<RwLock<Weak<Lister>>> = ServerLocal::new(RwLock::default);
 
@@ -63,16 +66,15 @@ pub(super) async fn after_predecessor(target: &Target, at: ReadAt) -> ReadAt {
     }
     let (name, revision) = (&target.request.info.namespace, target.registry.cache().revision());
     let Some(namespaces) = namespaces_to_ask(target, revision) else { return at };
-    // Only the cache is asked, since such a read must work without the store.
     let key = namespaces.key("", name);
     let created = namespaces.cache().synced().ok().and_then(|all| Some(all.get(&key)?.object()?.create_revision()));
     let is_asked_later = |created| matches!(at, ReadAt::NotOlderThan(asked) if asked >= created);
     let Some(created) = created.filter(|created| *created > revision && !is_asked_later(*created)) else { return at };
-    if Box::pin(was_replaced(&namespaces, name, revision, created)).await.unwrap_or(false) {
-        ReadAt::Latest
-    } else {
-        at
-    }
+    let is_needed_and_possible = Box::pin(async {
+        was_replaced(&namespaces, name, revision, created).await.unwrap_or(false)
+            && namespaces.cache().get(&key, ReadAt::Latest).await.is_ok()
+    });
+    if timeout(STORE_TIMEOUT, is_needed_and_possible).await.unwrap_or(false) { ReadAt::Latest } else { at }
 }
 
 /// Returns whether anything has happened to a name after `revision`, and before its namespace was `created`.

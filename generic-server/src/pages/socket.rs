@@ -75,7 +75,9 @@ impl DebugSocket {
     #[boxed::future]
     pub async fn serve(self, ended: CancellationToken) {
         ended.run_until_cancelled(supervisor::supervise("debug-socket", || self.accept_all(&ended))).await;
-        let _ = std::fs::remove_file(&self.path);
+        if Self::is_left_at(&self.path).unwrap_or(false) {
+            let _ = std::fs::remove_file(&self.path);
+        }
     }
 
     async fn accept_all(&self, ended: &CancellationToken) {

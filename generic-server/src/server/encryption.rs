@@ -145,11 +145,8 @@ fn refuse_misspelled(path: &Path, content: &[u8], known: &KnownResources) -> Res
     let names = |entry| items(entry, &["resources"]).iter().filter_map(Value::as_str);
     let is_encrypted = |meant: &str| {
         let of_group = format!("*.{}", meant.split_once('.').map_or("", |(_, group)| group));
-        entries
-            .iter()
-            .filter(|entry| !writes_plaintext(entry))
-            .flat_map(names)
-            .any(|name| [meant, &of_group, "*.*"].contains(&name))
+        let entry_for = |wanted: &str| entries.iter().find(|entry| names(entry).any(|name| name == wanted));
+        [meant, &of_group, "*.*"].into_iter().find_map(entry_for).is_some_and(|entry| !writes_plaintext(entry))
     };
     for (i, entry) in entries.iter().enumerate().filter(|(_, entry)| !writes_plaintext(entry)) {
         for (j, name) in names(entry).enumerate() {

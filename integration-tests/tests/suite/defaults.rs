@@ -129,6 +129,8 @@ fn own_ca_verifies_kubelets() {
     ] {
         restart(&mut server, &[&argument]);
         assert_eq!(is_reached(&server), expected, "{argument}");
+        let without_it = check(server.dir(), &[&data_flag(&server), "--profiling"]);
+        assert_eq!(without_it.contains("kubelets that sign their own"), expected, "{without_it}");
     }
 }
 
@@ -167,7 +169,7 @@ fn misspelled_encryption_stops_the_start() {
         let flag = encryption(&server, &[(name, "aescbc")]);
         assert_refused(&mut server, &[&flag], "keep or add `identity`");
     }
-    let flag = encryption(&server, &[("secret", "aescbc"), ("*.*", "identity")]);
+    let flag = encryption(&server, &[("secret", "aescbc"), ("*.", "identity"), ("*.*", "aescbc")]);
     assert_refused(&mut server, &[&flag], "keep or add `identity`");
     for harmless in [
         &[("secret", "aescbc"), ("secrets", "aescbc")][..],

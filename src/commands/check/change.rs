@@ -50,6 +50,8 @@ const RELIED_ON: &[(&str, Values, &str)] = &[
         "the users of front proxies that send that header would lose their groups"),
     ("kubelet-client-certificate", Effective(kubelet_client),
         "kubelets that do not trust the new one would refuse logs and exec"),
+    ("kubelet-certificate-authority", Effective(unverified_kubelets),
+        "logs and exec would fail for kubelets that sign their own certificates; an empty value keeps them working"),
     ("controllers", Effective(|it| it.controllers.selection.enabled().map(str::to_owned).collect()),
         "that work would stop; with --service-account-issuer or --etcd-servers, no controller runs by default"),
     ("cluster-signing-cert-file", Effective(signers),
@@ -159,6 +161,11 @@ fn authorizers(config: &ServerConfig) -> Vec<String> {
 fn kubelet_client(config: &ServerConfig) -> Vec<String> {
     let given = config.kubelet.certificate.as_ref().map(|files| files.certificate.display().to_string());
     vec![given.unwrap_or_else(|| "generated certificate".to_owned())]
+}
+
+fn unverified_kubelets(config: &ServerConfig) -> Vec<String> {
+    let is_verified = config.kubelet.ca.is_some() || config.kubelet.uses_client_ca;
+    if is_verified { Vec::new() } else { vec!["trust in any kubelet".to_owned()] }
 }
 
 /// Returns the CA of each signer that has one.

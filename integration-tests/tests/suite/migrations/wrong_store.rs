@@ -211,6 +211,6 @@ fn default_data_directory_is_followed() {
 
     server.set_data(dir.join("data"));
     visit(&mut server, &[&certificates("two")], "a");
-    refused(check(&[&certificates("two"), &servers]), "the cluster is in the embedded store");
+    refused(check(&[&certificates("two"), &servers]), "the embedded store in data/store");
     check(&[&certificates("one"), &servers]).unwrap();
 }

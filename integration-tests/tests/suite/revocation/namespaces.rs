@@ -24,6 +24,13 @@ fn remove(server: &Server) {
     assert_eq!(server.request("GET", TEAM, None).status, 404);
 }
 
+fn await_cached(server: &Server, created: u64) {
+    server.in_the_end("the namespace is cached", || {
+        let cached = server.request("GET", &format!("{TEAM}?resourceVersion=0"), None);
+        cached.status == 200 && revision(&cached.json()) == created
+    });
+}
+
 fn first_event(server: &Server, collection: &str, after: u64) -> Value {
     let mut watch =
         Watch::open(server.port(), &format!("{collection}?watch=true&resourceVersion={after}")).expect("a watch");
@@ -46,10 +53,7 @@ fn check(server: &Server) {
     remove(server);
     assert!(exact(&secrets, old).text().contains("older"), "nobody has the name");
     let reused = revision(&server.made(NAMESPACES, named("team")));
-    server.in_the_end("the namespace is cached", || {
-        let cached = server.request("GET", &format!("{TEAM}?resourceVersion=0"), None);
-        cached.status == 200 && revision(&cached.json()) == reused
-    });
+    await_cached(server, reused);
     let listed = revision(&server.request("GET", &format!("{secrets}?resourceVersion=0"), None).json());
     let last = revision(&server.made(&secrets, named("new")));
     assert_eq!(first_event(server, &secrets, listed)["metadata"]["name"], "new", "an informer can watch");
@@ -91,6 +95,12 @@ fn predecessor_is_gone_on_etcd() {
     server.set_arguments(&["--etcd-servers", &etcd.url()]);
     server.run();
     check(&server);
+
+    remove(&server);
+    let reused = revision(&server.made(NAMESPACES, named("team")));
+    await_cached(&server, reused);
+    etcd.freeze(true);
+    assert_eq!(server.request("GET", &format!("{TEAM}/secrets?resourceVersion=0"), None).status, 200);
 }
 
 #[test]
