@@ -11,16 +11,8 @@
 mod activation;
 mod commands;
 pub mod control_plane;
-#[doc(hidden)]
-pub mod pki {
-    pub use ::pki::{Pki, PkiError};
-}
 mod run;
 
-#[doc(hidden)]
-pub use assembly::chain;
 pub use commands::main;
 pub use configuration::VERSION;
-#[doc(hidden)]
-pub use configuration::config;
 pub use control_plane::ControlPlane;

@@ -17,7 +17,6 @@ mod autoregister;
 mod availability;
 mod backends;
 mod check_policy;
-mod compat;
 mod discovery_documents;
 mod download;
 mod events;
@@ -41,8 +40,6 @@ use std::{path::Path, sync::Arc};
 use apimachinery::{Str, meta::GroupVersion};
 use arc_swap::ArcSwap;
 use backends::{Backends, Proxied};
-#[allow(deprecated, reason = "released")]
-pub use compat::build;
 use generic_server::{
     discovery::Group,
     endpoint::{Endpoint, VersionEndpoints},

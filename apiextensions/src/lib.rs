@@ -10,7 +10,6 @@
 //! assert_eq!((row.api_version().as_str(), row.kind.as_str()), ("apiextensions.k8s.io/v1", "CustomResourceDefinition"));
 //! ```
 
-mod compat;
 mod controller;
 mod definition;
 mod guard;
@@ -18,8 +17,6 @@ pub mod impact;
 mod server;
 mod serving;
 
-#[allow(deprecated, reason = "released")]
-pub use compat::{ExtensionsOptions, build, build_guarded};
 pub use definition::row;
 pub use guard::Safeguards;
 pub use server::{ApiExtensions, ExtensionsBuilder};

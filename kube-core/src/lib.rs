@@ -8,7 +8,6 @@
 pub mod admission;
 pub mod allocators;
 pub mod capabilities;
-mod compat;
 mod compatible;
 mod conversion;
 mod defaults;
@@ -35,8 +34,6 @@ mod validation;
 #[doc(hidden)]
 pub mod workload_pods;
 
-#[allow(deprecated, reason = "released")]
-pub use compat::{build, build_reloading};
 pub use compatible::{resources_as, resources_for, resources_of};
 pub use groups::{
     coordination::{LeadershipTimers, server_name},

@@ -26,6 +26,3 @@ pub use pages::{StoredPages, decode_stored};
 pub use round_trip::{RoundTrip, round_trip};
 pub use summary::Impact;
 pub use validity::new_error;
-
-#[allow(deprecated, reason = "released")]
-pub use crate::compat::lost_by_webhook;

@@ -8,9 +8,6 @@ use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 pub use changes::{CHANGES, Change};
 use server_local::ServerLocal;
 
-#[allow(deprecated, reason = "released")]
-pub use crate::compat::has_change;
-
 /// The minor version that a server has unless it is told another.
 pub const DEFAULT: u32 = 36;
 /// The oldest release whose server this one can act as. Earlier versions are emulated as that server does it.

@@ -19,7 +19,6 @@
 
 pub mod base64;
 pub mod codec;
-mod compat;
 pub mod compatibility;
 pub mod config;
 pub mod fields;

@@ -44,9 +44,6 @@ pub use refusals::{Refusal, RefusalLog};
 use revocations::Revocation;
 use storage::encrypt::Encryption;
 
-#[allow(deprecated, reason = "released")]
-pub use crate::compat::{Chain, build, settings};
-
 /// The linked servers. Every configuration file has been read, and no task has written anything.
 pub(crate) struct Assembled<'a> {
     assembly: Assembly<'a>,

@@ -21,8 +21,6 @@ use outbound::egress::Egress;
 use pki::{DataDirLock, Expiry, Pki, Renewal, ServingAddresses, is_unset};
 use storage::encrypt::Encryption;
 
-#[allow(deprecated, reason = "released")]
-pub use crate::compat::{configure, dry_run};
 use crate::{
     chain::{
         self, Environment,

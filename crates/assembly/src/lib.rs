@@ -4,7 +4,6 @@
 
 pub mod build_info;
 pub mod chain;
-mod compat;
 mod idle;
 pub mod instance;
 mod service_address;

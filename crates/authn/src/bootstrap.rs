@@ -10,7 +10,6 @@ use apimachinery::{
 use async_trait::async_trait;
 use auth::User;
 
-pub use crate::compat::FindSecret;
 use crate::{Refusal, TokenAuthenticator, TokenBasis, TokenError, TokenOwner, bearer_token::audiences_of};
 
 const TYPE: &str = "bootstrap.kubernetes.io/token";

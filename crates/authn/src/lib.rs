@@ -18,7 +18,6 @@ mod bearer_token;
 pub mod bootstrap;
 mod cache;
 mod certificate;
-mod compat;
 pub mod config;
 mod csv;
 pub mod expressions;

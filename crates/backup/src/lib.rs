@@ -4,7 +4,6 @@
 //! `backup` subcommand through a `socket`. If the server is stopped, the subcommand calls it on a copy of the store.
 
 mod archive;
-mod compat;
 mod create;
 mod damage;
 mod encrypted;
@@ -78,8 +77,6 @@ use self::{
     files::{Files, Sources},
     inventory::Inventory,
 };
-#[allow(deprecated, reason = "released")]
-pub use compat::{refuse_missing_store, restore, start, start_source, start_with_encryptor};
 
 /// Entries of the data directory.
 const STORE: &str = "store";

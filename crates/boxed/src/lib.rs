@@ -3,7 +3,6 @@
 mod function;
 
 use proc_macro::TokenStream;
-use quote::quote;
 
 /// Runs the body of an `async fn` behind a `Box<dyn Future + Send>`. Its signature stays as it is.
 ///
@@ -32,21 +31,4 @@ use quote::quote;
 #[proc_macro_attribute]
 pub fn future(_: TokenStream, item: TokenStream) -> TokenStream {
     function::expand(item)
-}
-
-/// Another name for `async_trait::async_trait`. The crate must depend on async-trait too.
-#[deprecated(note = "use `async_trait::async_trait`")]
-#[proc_macro_attribute]
-pub fn async_trait(_: TokenStream, item: TokenStream) -> TokenStream {
-    let mut expanded = TokenStream::from(quote!(#[::async_trait::async_trait]));
-    expanded.extend(item);
-    expanded
-}
-
-/// Leaves the item as it is.
-#[deprecated(note = "remove the attribute")]
-#[doc(hidden)]
-#[proc_macro_attribute]
-pub fn move_bodies(_: TokenStream, item: TokenStream) -> TokenStream {
-    item
 }

@@ -2,7 +2,6 @@
 //!
 //! This crate is a part of the binary, and not a supported interface.
 
-mod compat;
 pub mod config;
 pub mod data_dir;
 pub mod files;

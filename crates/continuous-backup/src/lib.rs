@@ -7,7 +7,6 @@ mod branches;
 mod catalog;
 mod clock;
 mod comparison;
-mod compat;
 mod destination;
 mod encryption;
 mod file;
@@ -24,8 +23,6 @@ mod timeline;
 mod upload;
 
 pub use comparison::Finding;
-#[allow(deprecated, reason = "a release had it")]
-pub use compat::{read_encrypted, write_encrypted};
 pub use file::{decrypt, decrypt_named, encryptor, is_encrypted};
 pub use names::FORMAT;
 pub use prune::{Outdated, prune};

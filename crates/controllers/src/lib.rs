@@ -15,7 +15,6 @@ mod attributes_class_protection;
 mod bootstrap_tokens;
 mod certificates;
 mod client;
-mod compat;
 mod context;
 mod disruption;
 mod endpoints;
@@ -51,8 +50,6 @@ mod work;
 mod workqueue;
 
 pub use client::PipelineSlot;
-#[allow(deprecated, reason = "released")]
-pub use compat::{build, build_reloading, build_signing};
 pub use kube_core::LOST_OWNER;
 pub use options::ControllerOptions;
 pub use settings::{

@@ -11,15 +11,12 @@
 //! assert_eq!(parse("--port").unwrap_err().to_string(), "unknown flag: --port; did you mean --secure-port?");
 //! ```
 
-mod compat;
 mod flag;
 mod go;
 mod parse;
 mod value;
 mod wrap;
 
-#[allow(deprecated, reason = "released")]
-pub use compat::similar;
 pub use flag::{Effect, Flag};
 pub use parse::{FlagError, Parsed, Parser};
 pub use value::{PortRange, SniPair, ValueKind};

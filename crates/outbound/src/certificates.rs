@@ -1,6 +1,6 @@
 //! Reports servers with deprecated kinds of certificates in metrics and the audit log, so that operators can find them.
 
-use std::{panic::AssertUnwindSafe, sync::Arc};
+use std::sync::Arc;
 
 use prometheus::{IntCounter, Registry};
 use server_local::ServerLocal;

@@ -34,7 +34,6 @@ mod certificates;
 mod client;
 mod client_span;
 mod cluster_client;
-mod compat;
 mod connection;
 mod connector;
 pub mod egress;
@@ -72,8 +71,6 @@ pub use client::{
 };
 pub use client_span::ClientSpan;
 pub use cluster_client::{ClusterClient, WatchLines};
-#[allow(deprecated, reason = "released")]
-pub use compat::{MemberType, check_members, check_response, read_review, read_review_by};
 pub use connector::expiry::expiry_notice_seconds;
 pub use environment::read_environment;
 pub use failure::{CallError, explanation, root_cause, transport};

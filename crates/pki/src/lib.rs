@@ -3,7 +3,6 @@
 
 mod authority;
 mod change;
-mod compat;
 mod expiry;
 mod issued;
 mod key_list;

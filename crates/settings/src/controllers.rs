@@ -1,8 +1,5 @@
 //! Controller names as in kube-controller-manager, including its legacy aliases.
 
-#[allow(deprecated, reason = "released")]
-pub use crate::compat::{Controller, NAMES, Name};
-
 /// A controller that `--controllers` can select.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs, reason = "`CONTROLLERS` describes each")]

@@ -4,7 +4,6 @@
 //! This crate is a part of the binary, and not a supported interface.
 
 pub mod authorities;
-mod compat;
 pub mod controllers;
 pub mod pki;
 pub mod selection;

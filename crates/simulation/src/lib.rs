@@ -3,7 +3,6 @@
 
 mod addresses;
 mod annotations;
-mod compat;
 mod controller;
 mod events;
 mod hint;
@@ -20,8 +19,6 @@ mod workloads;
 
 use std::sync::Arc;
 
-#[allow(deprecated, reason = "released")]
-pub use compat::tasks;
 use controller::Controller;
 use controllers::framework::{Framework, Leadership, Office};
 use generic_server::tasks::Task;

@@ -4,7 +4,6 @@ mod boundary;
 mod catalogue;
 mod check;
 mod cluster_flags;
-mod compat;
 mod document;
 mod earlier;
 pub mod engine;
@@ -26,8 +25,6 @@ pub use boundary::check_links;
 pub use catalogue::Catalogue;
 pub use check::{Plan, Starting, check};
 pub use cluster_flags::{ClusterFlag, cluster_flags};
-#[allow(deprecated, reason = "released")]
-pub use compat::export;
 pub use document::{ApplyMode, Document};
 pub use error::CheckError;
 pub use export::export_context;

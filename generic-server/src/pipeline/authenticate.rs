@@ -38,9 +38,6 @@ pub struct Authentication {
     pub certificates_name_uids: bool,
     /// Bearer tokens.
     pub tokens: Arc<TokenAuthenticators>,
-    /// The token for the server's loopback clients; empty for none.
-    #[deprecated(note = "leave it empty, and use `Pipeline::handle_as` or an authenticator in `tokens`")]
-    pub loopback_token: Str,
     /// Which unauthenticated requests are admitted as system:anonymous.
     pub anonymous: Anonymous,
     /// Authentication metrics.
@@ -252,10 +249,6 @@ impl Authentication {
             }
         }
         if let Some(token) = request.header(AUTHORIZATION).and_then(bearer_token) {
-            #[allow(deprecated, reason = "programs may still set it")]
-            if !self.loopback_token.is_empty() && constant_time_eq(token.as_bytes(), self.loopback_token.as_bytes()) {
-                return Ok(Some(Arc::new(User::loopback())));
-            }
             match self.tokens.owner(token, None).await {
                 Ok(owner) => return Ok(Some(noted(request, owner))),
                 Err(why) => objection = Some(refused(request, why).into()),
@@ -325,11 +318,6 @@ fn bearer_token(header: &str) -> Option<&str> {
 /// Returns whether a second space precedes the token, causing it to be ignored.
 pub(super) fn has_extra_space(request: &Request) -> bool {
     request.header(AUTHORIZATION).and_then(bearer) == Some("")
-}
-
-/// Compares secrets without leaking through timing how much of them matches.
-fn constant_time_eq(a: &[u8], b: &[u8]) -> bool {
-    a.len() == b.len() && a.iter().zip(b).fold(0, |acc, (x, y)| acc | (x ^ y)) == 0
 }
 
 #[cfg(test)]

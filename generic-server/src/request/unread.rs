@@ -2,7 +2,6 @@
 //! unread bodies are read and discarded first.
 
 use std::{
-    panic::AssertUnwindSafe,
     pin::Pin,
     sync::{
         Arc, Mutex, PoisonError,
@@ -45,9 +44,9 @@ pub struct RequestBody {
     /// An optional counter of bytes read.
     read: Option<Arc<AtomicU64>>,
     /// Its place in a budget, which is only ever dropped.
-    _reserved: Option<AssertUnwindSafe<Box<dyn Send + Sync>>>,
+    _reserved: Option<Box<dyn Send + Sync>>,
     /// Is told while the client keeps the reader waiting.
-    recorder: AssertUnwindSafe<Recorder>,
+    recorder: Recorder,
     stalled_since: Option<Instant>,
 }
 
@@ -86,7 +85,7 @@ impl RequestBody {
             whole: bytes,
             read: None,
             _reserved: None,
-            recorder: AssertUnwindSafe::default(),
+            recorder: Recorder::default(),
             stalled_since: None,
         }
     }
@@ -94,7 +93,7 @@ impl RequestBody {
     /// Reports the waits for the client, if anything is yet to arrive.
     pub(crate) fn report_to(&mut self, recorder: &Recorder) {
         if self.rest.is_some() {
-            self.recorder.0 = recorder.clone();
+            self.recorder = recorder.clone();
         }
     }
 
@@ -105,7 +104,7 @@ impl RequestBody {
 
     /// Keeps a reservation for as long as the body exists.
     pub(crate) fn hold(&mut self, reserved: Box<dyn Send + Sync>) {
-        self._reserved = Some(AssertUnwindSafe(reserved));
+        self._reserved = Some(reserved);
     }
 
     fn count(&self, frame: &Frame<Bytes>) {

@@ -106,8 +106,6 @@ impl Front {
             client_certificates: None,
             certificates_name_uids: true,
             tokens: Arc::new(TokenAuthenticators(tokens)),
-            #[allow(deprecated, reason = "the field has no default")]
-            loopback_token: Default::default(),
             anonymous: Anonymous::Everywhere,
             metrics: AuthenticationMetrics::new(registry),
         };

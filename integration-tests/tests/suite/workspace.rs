@@ -180,8 +180,6 @@ fn imports_in(source: &Path, prefix: &str) -> BTreeMap<String, BTreeSet<String>>
         let text = fs::read_to_string(file).expect("a source file");
         let code: String =
             text.lines().filter(|line| !line.trim_start().starts_with("//")).collect::<Vec<_>>().join(" ");
-        // Keeping an item's released path is no use of it. Any other import of `compat` counts.
-        let code = code.replace("pub use crate::compat::", "");
         let to_root = [prefix.to_owned(), format!("crate::{prefix}"), "super::".repeat(module.len())];
         let named = to_root.iter().flat_map(|prefix| named_after(&code, prefix));
         let others = named.filter(|name| name != top && modules.contains(name));

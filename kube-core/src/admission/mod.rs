@@ -59,9 +59,6 @@ use registry::{
 };
 pub use toleration_limits::TolerationSettings;
 
-#[allow(deprecated, reason = "released")]
-pub use crate::compat::{PluginSettings, Surroundings, plugin};
-
 /// The settings of the admission plugins.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]

@@ -31,10 +31,6 @@ pub struct WebhookState {
     hook: Arc<Hook>,
 }
 
-// Released without the client, whose trait objects would take these away.
-impl std::panic::UnwindSafe for WebhookState {}
-impl std::panic::RefUnwindSafe for WebhookState {}
-
 impl WebhookState {
     /// Describes the writes that it keeps denying with a 5xx code, if there are any.
     pub fn crash(&self) -> Option<String> {

@@ -20,8 +20,6 @@ pub mod structural;
 mod types;
 mod validate;
 
-#[allow(deprecated, reason = "released")]
-pub use crate::compat::{in_document_order, settle};
 pub(crate) use builtin::named_go_type;
 pub use clamp::clamp;
 pub use custom::{prune_converted, read_applied, read_applied_unpruned, read_custom, read_metadata, read_sent};

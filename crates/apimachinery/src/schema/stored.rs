@@ -3,7 +3,7 @@
 //! One pass finds where each nested object ends. An object is parsed, one level at a time, when something reads it. For
 //! as long as nothing modifies it, it is encoded by copying its text, and decoding and defaulting skip it.
 
-use std::{panic::AssertUnwindSafe, ptr, sync::Arc};
+use std::{ptr, sync::Arc};
 
 use super::{Schema, Shape};
 use crate::{
@@ -147,13 +147,13 @@ fn string_end(bytes: &[u8], start: usize) -> Option<usize> {
 struct Part {
     document: Arc<Document>,
     index: usize,
-    /// Its resolved schema, which is never modified.
-    schema: AssertUnwindSafe<Option<&'static Schema>>,
+    /// Its resolved schema.
+    schema: Option<&'static Schema>,
 }
 
 impl Part {
     fn new(document: &Arc<Document>, index: usize, schema: Option<&'static Schema>) -> Self {
-        Part { document: document.clone(), index, schema: AssertUnwindSafe(schema) }
+        Part { document: document.clone(), index, schema }
     }
 
     fn extent(&self) -> Extent {
@@ -161,7 +161,7 @@ impl Part {
     }
 
     fn schema_of(&self, member: &str) -> Option<&'static Schema> {
-        match &self.schema.0?.shape {
+        match &self.schema?.shape {
             Shape::Object(object) => Some(object.field(member)?.schema.resolve()),
             Shape::Map(values) => Some(values.resolve()),
             _ => None,
@@ -180,7 +180,7 @@ impl Source for Part {
     }
 
     fn schema(&self) -> usize {
-        self.schema.0.map_or(0, address)
+        self.schema.map_or(0, address)
     }
 
     fn parse(&self) -> Vec<(Str, Value)> {

@@ -1,9 +1,6 @@
 //! An object that is held as text, such as a part of a stored document, and parsed when it is first read.
 
-use std::{
-    panic::{RefUnwindSafe, UnwindSafe},
-    sync::OnceLock,
-};
+use std::sync::OnceLock;
 
 use super::{Str, Value, entries::Entries};
 
@@ -11,7 +8,7 @@ use super::{Str, Value, entries::Entries};
 pub(crate) const MAX_DEFERRED_DEPTH: usize = 64;
 
 /// The text of a non-empty object.
-pub(crate) trait Source: Send + Sync + UnwindSafe + RefUnwindSafe {
+pub(crate) trait Source: Send + Sync {
     /// Returns the object as the JSON encoder writes it.
     fn text(&self) -> &str;
 

@@ -9,9 +9,6 @@ use registry::features::FeatureGate;
 use storage::encrypt::Encryption;
 use tokio_util::sync::CancellationToken;
 
-#[allow(deprecated, reason = "released")]
-pub use crate::compat::open_encryption as open;
-
 /// Loads the encryption configuration and, if requested, reloads it until `cancel`. `server` is this server's name in
 /// metrics.
 pub(crate) async fn load(

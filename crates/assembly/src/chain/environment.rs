@@ -37,9 +37,6 @@ pub struct Environment {
     pub activity: Arc<activity::ActivityLog>,
     /// What takes the answers of admission, in a control plane that checks manifests.
     pub collector: Option<validate::engine::Collector>,
-    /// The command line, for the functions that take a `Config`.
-    #[deprecated(note = "use `ServerConfig::record`")]
-    pub record: Option<Record>,
     /// The errors so far, if this is a dry run: a start that writes nothing, binds nothing, and goes on after a failure.
     pub dry_run: Option<Mutex<Vec<Error>>>,
 }

@@ -25,8 +25,6 @@ use tokio::sync::SetOnce;
 use tokio_util::sync::CancellationToken;
 
 use super::{Environment, environment::writable};
-#[allow(deprecated, reason = "released")]
-pub use crate::compat::public_address;
 
 pub(super) fn read(path: &Path) -> Result<Vec<u8>> {
     std::fs::read(path).with_context(|| format!("cannot read {}", path.display()))
@@ -60,8 +58,6 @@ pub(crate) fn authentication(
         client_certificates: authorities.clients.clone(),
         certificates_name_uids: config.features.enabled(FeatureGate::AllowParsingUserUIDFromCertAuth),
         tokens,
-        #[allow(deprecated, reason = "the field has no default")]
-        loopback_token: Str::default(),
         anonymous: config.authentication.anonymous.clone(),
         metrics: AuthenticationMetrics::new(metrics.registry()),
     }

@@ -20,8 +20,6 @@ use super::{
     Environment,
     assembly::{Access, Assembly, Storage},
 };
-#[allow(deprecated, reason = "released")]
-pub use crate::compat::start_offline as start;
 
 /// Builds the servers as a dry run does, and has them create the objects that every cluster starts with.
 #[boxed::future]

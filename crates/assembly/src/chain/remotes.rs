@@ -13,8 +13,6 @@ use registry::{Listers, features::FeatureGate};
 use x509::pem::{Bundle, Pem};
 
 use super::identity::read;
-#[allow(deprecated, reason = "released")]
-pub use crate::compat::egress;
 
 /// Builds the proxy selection for outbound connections, from the environment and the configuration. It must precede
 /// every client.

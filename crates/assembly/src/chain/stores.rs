@@ -18,9 +18,6 @@ use storage::{
     embedded::{self, Embedded, UnsyncedFiles},
 };
 
-#[allow(deprecated, reason = "released")]
-pub use crate::compat::open_stores as open;
-
 /// The embedded store's directory in the data directory.
 pub const EMBEDDED: &str = "store";
 /// The directory that a migration fills, and then renames to [`EMBEDDED`].

@@ -22,24 +22,12 @@ pub(super) fn settings(flags: &Parsed, features: &GateState, findings: &mut Find
     let (split, buffer) = streams[usize::from(format == LogFormat::Json)];
     Logging {
         verbosity,
-        modules: flags.map("vmodule").into_iter().filter_map(level).flat_map(with_aliases).collect(),
+        modules: flags.map("vmodule").into_iter().filter_map(level).collect(),
         format,
         split,
         buffer,
         flush_every: flush_every.positive(),
     }
-}
-
-/// Lets a path below `kube_apiserver` select the binary's modules that are in other crates.
-fn with_aliases((module, level): (String, i64)) -> Vec<(String, i64)> {
-    let mut paths = match module.replace('-', "_").strip_prefix("kube_apiserver") {
-        Some("") => ["assembly", "backup", "configuration", "continuous_backup", "pki"].map(String::from).to_vec(),
-        Some(rest) if rest.starts_with("::backup") || rest.starts_with("::pki") => vec![rest[2..].to_owned()],
-        Some(rest) => vec![format!("assembly{rest}"), format!("configuration{rest}")],
-        None => Vec::new(),
-    };
-    paths.push(module);
-    paths.into_iter().map(|path| (path, level)).collect()
 }
 
 /// Returns whether a format's lines are split by severity, and the buffer size for non-error lines.
@@ -55,21 +43,4 @@ fn streams(format: &str, flags: &Parsed, features: &GateState, findings: &mut Fi
         }
     }
     (split, usize::try_from(bytes.min(MAX_BUFFER)).unwrap_or(0))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn vmodule_reaches_the_binarys_crates() {
-        for (given, selected) in [
-            ("kube-apiserver", "pki"),
-            ("kube_apiserver::backup::schedule", "backup::schedule"),
-            ("kube_apiserver::chain", "assembly::chain"),
-            ("kube_apiserver::run", "kube_apiserver::run"),
-        ] {
-            assert!(with_aliases((given.to_owned(), 4)).contains(&(selected.to_owned(), 4)), "{given}");
-        }
-    }
 }

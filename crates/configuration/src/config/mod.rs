@@ -64,8 +64,6 @@ pub use simulation::Simulation;
 pub use storage::{Etcd, Override, Storage};
 pub use watch_cache::WatchCache;
 
-#[allow(deprecated, reason = "released")]
-pub use crate::compat::{Admission, Authentication, Config};
 pub use crate::data_dir::of as data_dir;
 use crate::{flags::Parsed, record::Record};
 

@@ -40,8 +40,6 @@ pub(crate) use self::{
     session::{is_listed, run_within},
 };
 pub use self::{cluster::Cluster, collector::Collector, findings::of_status, session::run};
-#[allow(deprecated, reason = "released")]
-pub use crate::compat::warning;
 use crate::{
     document::{ApplyMode, Deliveries, Document},
     outcome::{Identity, Origin},

@@ -38,8 +38,6 @@ pub use times::{Compared, keep_times};
 use types::Type;
 use updater::{Conflict, Failure, Updater};
 
-#[allow(deprecated, reason = "released")]
-pub use crate::compat::manager_name;
 use crate::{
     Str, Value,
     compatibility::Change,

@@ -26,15 +26,13 @@ use crate::Str;
 
 /// A valid regular expression.
 #[derive(Clone, Debug)]
-pub struct Regex(pub(crate) Arc<Handle>);
+pub struct Regex(Arc<Handle>);
 
 #[derive(Debug)]
-pub(crate) struct Handle {
-    pub(crate) expression: Str,
+struct Handle {
+    expression: Str,
     /// Its program while the cache has it, which saves a search the cache's lock.
     program: Mutex<Weak<Program>>,
-    /// The result of [`Regex::inner`].
-    pub(crate) inner: OnceLock<meta::Regex>,
 }
 
 /// A regular expression error, with the message of Go's regexp package: ``error parsing regexp: missing closing ]: `[a`
@@ -52,7 +50,7 @@ impl Regex {
     /// Checks an expression. Differs: groups nest 250 deep at most (Go: 1000), and the size limits are lower.
     pub fn new(expression: &str) -> Result<Self, RegexError> {
         Self::check(expression)?;
-        Ok(Regex(Arc::new(Handle { expression: expression.into(), program: Mutex::default(), inner: OnceLock::new() })))
+        Ok(Regex(Arc::new(Handle { expression: expression.into(), program: Mutex::default() })))
     }
 
     /// Checks that an expression compiles, without compiling it.

@@ -13,8 +13,6 @@ use storage::{
 };
 
 use super::Stores;
-#[allow(deprecated, reason = "released")]
-pub use crate::compat::etcd_options as options;
 
 /// How long startup waits for etcd to say whether it is complete. A later answer stops the server (`Store::failed`).
 const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
