@@ -8,7 +8,7 @@ use assembly::{
     instance::{self, Instance},
 };
 use configuration::{
-    config::ServerConfig,
+    config::Config,
     flags::{AddedFlags, Parsed, VARIABLE},
     record::shell_word,
 };
@@ -39,7 +39,7 @@ pub(crate) fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
     instance::runtime_builder().build()
 }
 
-async fn run(config: ServerConfig, environment: &Environment) -> Result<()> {
+async fn run(config: Config, environment: &Environment) -> Result<()> {
     let lifecycle = Lifecycle::new(config.serving.shutdown.clone());
     lifecycle.listen_for_signals().context("cannot listen for signals")?;
     let instance = Instance::launch(&config, &lifecycle, environment).await?;

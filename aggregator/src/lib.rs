@@ -35,7 +35,7 @@ mod row;
 mod rules;
 mod triggers;
 
-use std::{path::Path, sync::Arc};
+use std::sync::Arc;
 
 use apimachinery::{Str, meta::GroupVersion};
 use arc_swap::ArcSwap;
@@ -95,11 +95,11 @@ pub struct Aggregator {
     pub discovery: Arc<Discovery>,
 }
 
-/// Builds the aggregator. It follows `peer_ca`, the file that [`PeerOptions::authorities`] was read from.
+/// Builds the aggregator.
 ///
 /// # Errors
 /// A certificate is unusable.
-pub fn build_reloading(options: AggregatorOptions<'_>, peer_ca: Option<&Path>) -> Result<Aggregator, ClientError> {
+pub fn build(options: AggregatorOptions<'_>) -> Result<Aggregator, ClientError> {
     let features = &options.backing.settings.features;
     let mut rows = vec![row::api_services()];
     rows.iter_mut().for_each(|row| row.show_hash(features));
@@ -125,8 +125,7 @@ pub fn build_reloading(options: AggregatorOptions<'_>, peer_ca: Option<&Path>) -
         availability::local(registry.clone()),
         monitor::task(registry.clone(), backends.clone(), options.core),
     ];
-    let peers =
-        options.peers.map(|peers| peers::build((peers, peer_ca), options.backing, tables.clone(), backends.clone()));
+    let peers = options.peers.map(|peers| peers::build(peers, options.backing, tables.clone(), backends.clone()));
     let (more, peers) = peers.transpose()?.unwrap_or_default();
     tasks.extend(more);
     if let Some(peers) = &peers {

@@ -39,7 +39,7 @@ pub use groups::{
     coordination::{LeadershipTimers, server_name},
     resources,
 };
-pub use server::{BuildError, CoreOptions, KubeCore, Reloads, build_with_authorities};
+pub use server::{BuildError, CoreOptions, KubeCore, build};
 
 /// The label of an object whose owner was lost to damage, and the annotation with its references to such owners.
 pub const LOST_OWNER: &str = "kube-apiserver/lost-owner";

@@ -1,6 +1,6 @@
 //! The server of the built-in groups.
 
-use std::{path::Path, sync::Arc};
+use std::sync::Arc;
 
 use apimachinery::{Str, meta::GroupResource};
 use arc_swap::ArcSwap;
@@ -53,7 +53,9 @@ pub struct CoreOptions<'a> {
     /// The registry for token usage metrics.
     pub metrics: &'a prometheus::Registry,
     /// This server's trust configuration, published for aggregated servers.
-    pub trust: authentication::ClusterAuthenticationInfo,
+    pub trust: watch::Receiver<authentication::ClusterAuthenticationInfo>,
+    /// The CAs that the server has generated. It withdraws replaced ones from aggregated servers.
+    pub own_authorities: Option<authentication::OwnAuthorities>,
     /// Service address and port settings.
     pub network: &'a allocators::NetworkSettings,
     /// Kubelet connection settings.
@@ -68,15 +70,6 @@ pub struct CoreOptions<'a> {
     pub leadership: coordination::LeadershipTimers,
     /// The flow control that receives flow schemas and priority levels, if enabled.
     pub flow_control: Option<&'a Arc<FlowControl>>,
-}
-
-/// The sources of those [`CoreOptions`] that change while the server runs.
-#[derive(Default)]
-pub struct Reloads<'a> {
-    /// The current value of [`CoreOptions::trust`].
-    pub trust: Option<watch::Receiver<authentication::ClusterAuthenticationInfo>>,
-    /// The file that the kubelets' CA bundle was read from.
-    pub kubelet_ca: Option<&'a Path>,
 }
 
 /// The core server and the parts of it that other components use.
@@ -102,15 +95,11 @@ pub enum BuildError {
     Kubelets(#[from] ClientError),
 }
 
-/// Builds the server, which follows changes of CAs. With `own`, it withdraws replaced ones from aggregated servers.
+/// Builds the server.
 ///
 /// # Errors
 /// See [`BuildError`].
-pub fn build_with_authorities(
-    options: CoreOptions<'_>,
-    reloads: Reloads<'_>,
-    own: Option<authentication::OwnAuthorities>,
-) -> Result<KubeCore, BuildError> {
+pub fn build(options: CoreOptions<'_>) -> Result<KubeCore, BuildError> {
     let CoreOptions { backing, listers, admission, authorizer, table, .. } = options;
     let settings = &options.service_accounts;
     let plain = Registries::new(listers, admission);
@@ -124,7 +113,7 @@ pub fn build_with_authorities(
     let verifier = Verifier::new(settings.clone(), lookup.clone()).noting_uses(secrets);
     let verifier = Arc::new(verifier.counting_uses(options.metrics));
     let tokens = Arc::new(options.tokens.all(verifier, listers, &settings.audiences)?);
-    let mut endpoints = core::endpoints(&registries, lookup, settings, (&options.kubelets, reloads.kubelet_ca))?;
+    let mut endpoints = core::endpoints(&registries, lookup, settings, &options.kubelets)?;
     let components = core::ComponentStatuses { store: backing.store.clone() };
     endpoints.insert(GroupResource::new("", "componentstatuses"), components.endpoint());
     endpoints.extend(authentication::endpoints(&tokens, admission));
@@ -146,7 +135,7 @@ pub fn build_with_authorities(
     let mut tasks = vec![
         namespaces::system_namespaces(registry("", "namespaces").clone()),
         admission::system_classes(registry("scheduling.k8s.io", "priorityclasses").clone()),
-        authentication::publish(config_maps, reloads.trust.unwrap_or_else(|| watch::channel(options.trust).1), own),
+        authentication::publish(config_maps, options.trust, options.own_authorities),
         service_accounts::track(config_maps),
         rbac::bootstrap(&registries),
     ];

@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 
 use anyhow::{Result, ensure};
 use configuration::{
-    config::{ServerConfig, collect_warnings},
+    config::{Config, collect_warnings},
     flags::{AddedFlags, Parsed, VARIABLE},
     pem_files::PemFiles,
     record,
@@ -49,7 +49,7 @@ pub(super) const COMMAND: Command = Command {
 
 /// Returns the errors that a start with these flags would meet before it opens the store.
 pub(super) fn start_errors(flags: &Parsed) -> Vec<String> {
-    let (config, mut errors) = ServerConfig::with_errors(flags);
+    let (config, mut errors) = Config::with_errors(flags);
     errors.extend(PemFiles::read(flags).errors);
     if let Ok(runtime) = crate::run::runtime() {
         errors.extend(runtime.block_on(start::dry_run(&config)).0);
@@ -79,7 +79,7 @@ fn run(given: &Parsed) -> Result<()> {
     let extended = variable.map(|variable| variable.after(flags));
     let flags = extended.as_ref().unwrap_or(flags);
     flags.errors.iter().for_each(|error| report.error(error));
-    let (config, errors) = ServerConfig::with_errors(flags);
+    let (config, errors) = Config::with_errors(flags);
     errors.into_iter().for_each(|error| report.error(error));
     config.warnings.iter().for_each(|warning| report.warning(warning));
     for flag in &config.without_effect {

@@ -8,7 +8,7 @@ use std::{
 use anyhow::{Result, bail, ensure};
 use assembly::instance;
 use configuration::{
-    config::ServerConfig,
+    config::Config,
     flags::{Flag, Parsed, ValueKind},
     record,
 };
@@ -76,7 +76,7 @@ fn administrator(data_dir: &Path) -> Result<(String, HttpsClient)> {
 /// Returns the server's URL, and a client that has nothing to give away.
 fn anonymous(flags: &Parsed) -> Result<(String, HttpsClient)> {
     // The other settings have their defaults, whose errors say nothing about the running server.
-    let bind = ServerConfig::with_errors(&record::only(flags, &ADDRESS)).0.serving.bind;
+    let bind = Config::with_errors(&record::only(flags, &ADDRESS)).0.serving.bind;
     ensure!(bind.port != 0, "the server's port is unknown; pass it in --secure-port");
     let ip = if bind.address.is_unspecified() { Ipv4Addr::LOCALHOST.into() } else { bind.address };
     Ok((format!("https://{}", SocketAddr::new(ip, bind.port)), outbound::client(Trust::Anybody, None, None)?))

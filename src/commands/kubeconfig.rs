@@ -8,7 +8,7 @@ use apimachinery::{
     meta::{TimeForm, Timestamp},
 };
 use configuration::{
-    config::ServerConfig,
+    config::Config,
     flags::{Flag, Parsed, ValueKind},
     pem_files::PemFiles,
     record,
@@ -80,9 +80,9 @@ fn run(flags: &Parsed) -> Result<()> {
     let flags = &record::only(all, &USED);
     let (user, server) = (user(flags)?, server(flags)?);
     PemFiles::check(flags)?;
-    let config = ServerConfig::from_flags(flags)?;
-    let (credentials, not_after) = user.issue_with(&config.pki())?;
-    let (pki, _) = Pki::inspect_with(&config.pki());
+    let config = Config::from_flags(flags)?;
+    let (credentials, not_after) = user.issue(&config.pki())?;
+    let (pki, _) = Pki::inspect(&config.pki());
     let mut cluster = cluster(flags, &config, &pki)?;
     if let Some((url, host)) = server {
         // A server name means that the operator's certificate is served, and a generated one is a leftover.
@@ -155,7 +155,7 @@ fn server(flags: &Parsed) -> Result<Option<(String, String)>> {
 
 /// Returns the server that the flags describe. What they leave open comes from `admin.kubeconfig`, so that `--data-dir`
 /// alone is enough.
-fn cluster(flags: &Parsed, config: &ServerConfig, pki: &Pki) -> Result<Cluster> {
+fn cluster(flags: &Parsed, config: &Config, pki: &Pki) -> Result<Cluster> {
     let serving = &config.serving;
     // A server with another client CA does not maintain that file.
     let recorded =
@@ -190,7 +190,7 @@ fn cluster(flags: &Parsed, config: &ServerConfig, pki: &Pki) -> Result<Cluster> 
 }
 
 /// Warns if the generated serving certificate is not valid for a host.
-fn warn_if_not_covered(config: &ServerConfig, host: &str) {
+fn warn_if_not_covered(config: &Config, host: &str) {
     let dir = config.serving.certificate_dir.clone().unwrap_or_else(|| config.data_dir.join("pki"));
     let content = std::fs::read(dir.join("apiserver.crt")).ok().filter(|_| config.serving.certificate.is_none());
     let Some((chain, leaf)) = content.and_then(|content| Pem::parse(&content).chain().ok()) else { return };

@@ -13,7 +13,7 @@ use std::{io::Write as _, path::Path};
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use configuration::{
-    config::ServerConfig,
+    config::Config,
     flags::{Flag, Parsed, ValueKind},
     record,
 };
@@ -44,7 +44,7 @@ fn run(flags: &Parsed) -> Result<()> {
         "" => bail!("--to is required: --to=etcd or --to=embedded"),
         other => bail!("--to must be etcd or embedded, not {other:?}"),
     };
-    let config = ServerConfig::from_flags(flags).map_err(|error| anyhow!("{error}"))?;
+    let config = Config::from_flags(flags).map_err(|error| anyhow!("{error}"))?;
     let remote = config.storage.etcd.as_ref().context("--etcd-servers is required, in both directions")?;
     ensure!(
         config.data_dir == Path::new(&flags.text("data-dir")),

@@ -145,8 +145,7 @@ fn build(flags: &Parsed, source: Option<Source<'_>>, old: &Path, staging: &Path)
     let older = source.as_ref().map(|source| source.older).unwrap_or_default();
     let backup = source.map(|source| (source.file, &*restored));
     let start_errors = &|| super::check::start_errors(flags);
-    let ended =
-        Repair { flags, old, new: &new, backup, start_errors, runtime: &runtime }.run_with_older(older, &mut progress);
+    let ended = Repair { flags, old, new: &new, backup, start_errors, runtime: &runtime }.run(older, &mut progress);
     assembly::instance::end_runtime(runtime);
     progress("salvaging the store", 0)?; // a signal may have come since
     ended.map(|(repaired, findings)| Built { repaired, findings, left_out })

@@ -136,7 +136,7 @@ fn restore_file(flags: &Parsed, file: &Path, name: &str, data_dir: &Path, later:
     let Later { revocations, keys } = later.cloned().unwrap_or_default();
     let keys = [installed_keys(data_dir), keys].concat();
     let mut progress = interrupt::failing(progress)?;
-    let restored = backup::restore_with_revocations(file, &verified, data_dir, existing, &revocations, &mut progress);
+    let restored = backup::restore(file, &verified, data_dir, existing, &revocations, &mut progress);
     drop(progress);
     let (Restored { replaced, owner, record, kept_keys }, notes) =
         restored.with_context(|| format!("cannot restore {name}"))?;

@@ -4,7 +4,7 @@ use std::{ffi::OsString, fs, io};
 
 use assembly::instance;
 use configuration::{
-    config::ServerConfig,
+    config::Config,
     flags::{self, FLAGS, Parsed},
 };
 use rcgen::KeyPair;
@@ -14,7 +14,7 @@ use super::ControlPlaneError;
 
 /// The configuration of a control plane, and its data directory unless the flags name one.
 pub(super) struct Settings {
-    pub(super) config: ServerConfig,
+    pub(super) config: Config,
     pub(super) directory: Option<TempDir>,
 }
 

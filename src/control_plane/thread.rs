@@ -7,7 +7,7 @@ use assembly::{
     chain::Environment,
     instance::{self, Instance},
 };
-use configuration::config::ServerConfig;
+use configuration::config::Config;
 use generic_server::transport::Lifecycle;
 use manifests::Client;
 use pki::Cluster;
@@ -36,7 +36,7 @@ pub(super) struct Endpoint {
     pub(super) kubeconfig: String,
     pub(super) kubeconfig_path: PathBuf,
     pub(super) cluster: Cluster,
-    pub(super) config: Box<ServerConfig>,
+    pub(super) config: Box<Config>,
     pub(super) client: Client,
     pub(super) runtime: Handle,
     pub(super) webhooks: Option<WebhookServing>,
@@ -118,7 +118,7 @@ fn run(builder: Builder, signals: &Signals, ready: oneshot::Sender<Endpoint>) ->
 }
 
 async fn serve(
-    config: &ServerConfig,
+    config: &Config,
     environment: &Environment,
     contents: Contents,
     signals: &Signals,
@@ -157,7 +157,7 @@ async fn serve(
 /// Waits until the server is ready, and installs the objects.
 async fn prepare(
     instance: &Instance,
-    config: &ServerConfig,
+    config: &Config,
     environment: &Environment,
     Contents { mut manifests, webhooks }: Contents,
 ) -> Outcome<Endpoint> {

@@ -23,8 +23,7 @@ impl ControlPlane {
         }
         let groups = groups.iter().map(|group| (*group).to_owned()).collect();
         let user = User { name: name.to_owned(), groups, lifetime: Duration::from_secs(LIFETIME.into()) };
-        let (credentials, _) =
-            user.issue_with(&self.endpoint.config.pki()).map_err(|error| failed(format!("{error:#}")))?;
+        let (credentials, _) = user.issue(&self.endpoint.config.pki()).map_err(|error| failed(format!("{error:#}")))?;
         Ok(self.endpoint.cluster.kubeconfig("local", name, &credentials))
     }
 

@@ -10,7 +10,7 @@ mod metrics;
 use std::{
     collections::{BTreeMap, HashSet},
     net::SocketAddr,
-    path::Path,
+    path::PathBuf,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -55,6 +55,8 @@ pub struct PeerOptions<'a> {
     pub leases: Arc<Lister>,
     /// The CAs of the peers' certificates, as PEM (`--peer-ca-file`); `None` disables forwarding.
     pub authorities: Option<Vec<u8>>,
+    /// The file that they were read from, whose changes are followed.
+    pub ca_file: Option<PathBuf>,
     /// The certificate presented to peers.
     pub identity: &'a Identity,
     /// The dialer for peers; `None` for the default.
@@ -90,7 +92,7 @@ pub(crate) struct Peers {
 /// # Errors
 /// A certificate is unusable.
 pub(crate) fn build(
-    (options, ca_file): (PeerOptions<'_>, Option<&Path>),
+    options: PeerOptions<'_>,
     backing: &Backing,
     tables: Vec<Arc<ArcSwap<ResourceTable>>>,
     backends: Arc<Backends>,
@@ -99,7 +101,7 @@ pub(crate) fn build(
     let announced = options.address.map(|own| addresses::announce(addresses.clone(), options.name.clone(), own));
     let mut tasks: Vec<Task> = announced.into_iter().collect();
     let Some(authorities) = &options.authorities else { return Ok((tasks, None)) };
-    let trust = (Trust::Bundle(authorities), ca_file);
+    let trust = (Trust::Bundle(authorities), options.ca_file.as_deref());
     let client = ReloadingClient::new(options.dial, trust, Some(SERVER_NAME.to_owned()), options.identity)?;
     let peers = Arc::new(Peers {
         name: options.name,

@@ -30,7 +30,7 @@ use ::controllers::PipelineSlot;
 use anyhow::Result;
 pub use assembly::registry_settings;
 use assembly::{Assembly, Storage};
-use configuration::config::ServerConfig;
+use configuration::config::Config;
 pub use environment::Environment;
 use generic_server::{
     server::{Builder, PreparedServer},
@@ -56,7 +56,7 @@ pub(crate) struct Assembled<'a> {
 
 /// Opens the store, and builds and links the servers.
 pub(crate) async fn assemble<'a>(
-    config: &'a ServerConfig,
+    config: &'a Config,
     pki: &'a Pki,
     lifecycle: &'a Lifecycle,
     environment: &'a Environment,

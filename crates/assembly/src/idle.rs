@@ -7,7 +7,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use configuration::config::ServerConfig;
+use configuration::config::Config;
 use controllers::framework::Backlog;
 use generic_server::{tasks::Tasks, transport::Lifecycle};
 use storage::Store;
@@ -33,7 +33,7 @@ pub(crate) struct IdleExit {
 impl IdleExit {
     /// Returns `None` without `--idle-exit`.
     pub(crate) fn new(
-        config: &ServerConfig,
+        config: &Config,
         lifecycle: &Lifecycle,
         store: &Arc<dyn Store>,
         backlog: Backlog,

@@ -9,7 +9,7 @@ use std::{
 
 use anyhow::{Context as _, Result};
 use backup::PendingFiles;
-use configuration::{config::ServerConfig, flags::Parsed, pem_files::PemFiles};
+use configuration::{config::Config, flags::Parsed, pem_files::PemFiles};
 use generic_server::{
     ApiServer,
     config_files::plain_io_error,
@@ -41,7 +41,7 @@ const READY_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Validates the flags, and logs their warnings after `start_logging`. If the configuration names generated files that
 /// are missing, it generates those first.
-pub fn read_config(flags: &Parsed, start_logging: impl FnOnce(&ServerConfig)) -> Result<ServerConfig> {
+pub fn read_config(flags: &Parsed, start_logging: impl FnOnce(&Config)) -> Result<Config> {
     let Some(pending) = PendingFiles::find(flags) else { return validate(flags, start_logging) };
     start_logging(pending.config());
     generate(&pending)?;
@@ -58,9 +58,9 @@ fn generate(pending: &PendingFiles) -> Result<()> {
     certificates(config, &environment).map(drop)
 }
 
-fn validate(flags: &Parsed, start_logging: impl FnOnce(&ServerConfig)) -> Result<ServerConfig> {
+fn validate(flags: &Parsed, start_logging: impl FnOnce(&Config)) -> Result<Config> {
     let pem_files = PemFiles::check(flags).map_err(|error| anyhow::anyhow!("{error}"))?;
-    let config = ServerConfig::from_flags(flags).map_err(|error| anyhow::anyhow!("{error}"))?;
+    let config = Config::from_flags(flags).map_err(|error| anyhow::anyhow!("{error}"))?;
     start_logging(&config);
     for flag in &config.without_effect {
         tracing::warn!(flag, "this flag has no effect in this server; it can be removed");
@@ -98,7 +98,7 @@ struct Files {
 }
 
 impl Files {
-    fn open(config: &ServerConfig, environment: &Environment) -> Result<Self> {
+    fn open(config: &Config, environment: &Environment) -> Result<Self> {
         environment.step(chain::continuous::schedule_encryptor(config))?;
         chain::continuous::validate(config, environment)?;
         let lock = open_data_dir(config, environment)?;
@@ -115,7 +115,7 @@ impl Files {
 }
 
 /// Locks the data directory of an embedded store, and notices what it has lost.
-fn open_data_dir(config: &ServerConfig, environment: &Environment) -> Result<Option<DataDirLock>> {
+fn open_data_dir(config: &Config, environment: &Environment) -> Result<Option<DataDirLock>> {
     let (data, store) = (&config.data_dir, config.data_dir.join(chain::stores::EMBEDDED));
     let acquire =
         || DataDirLock::acquire(data).with_context(|| format!("cannot open the store in {}", store.display()));
@@ -139,12 +139,12 @@ fn open_data_dir(config: &ServerConfig, environment: &Environment) -> Result<Opt
 }
 
 /// Loads the certificates, and generates those that are missing.
-fn certificates(config: &ServerConfig, environment: &Environment) -> Result<Pki> {
+fn certificates(config: &Config, environment: &Environment) -> Result<Pki> {
     let options = ServingAddresses::new(config.pki()).keeping_all();
     if !environment.is_dry_run() && !config.is_read_only {
-        return Ok(Pki::ensure_with(&options)?);
+        return Ok(Pki::ensure(&options)?);
     }
-    let (pki, errors) = if config.is_read_only { Pki::read_only(&options) } else { Pki::inspect_with(&options) };
+    let (pki, errors) = if config.is_read_only { Pki::read_only(&options) } else { Pki::inspect(&options) };
     for error in errors {
         environment.step::<()>(Err(error.into()))?;
     }
@@ -186,7 +186,7 @@ pub struct Instance {
 impl Instance {
     /// Starts a server, and returns once it accepts connections.
     #[boxed::future]
-    pub async fn launch(config: &ServerConfig, lifecycle: &Lifecycle, environment: &Environment) -> Result<Self> {
+    pub async fn launch(config: &Config, lifecycle: &Lifecycle, environment: &Environment) -> Result<Self> {
         let Files { lock, pki, tls, socket, report } = Files::open(config, environment)?;
         let tls = tls.expect("only a dry run goes without it");
         let assembled = chain::assemble(config, &pki, lifecycle, environment).await?;
@@ -197,10 +197,10 @@ impl Instance {
             service.certify_before_serving(&tls).await;
         }
         let prepared = assembled.prepare().await?;
-        let expiry = Box::new(Expiry::with_options(&config.pki(), &pki));
+        let expiry = Box::new(Expiry::new(&config.pki(), &pki));
         prepared.pipeline.metrics.registry().register(expiry).context("cannot register the certificate metrics")?;
         let address = SocketAddr::new(config.serving.bind.address, prepared.listener.local_addr().port());
-        let mut renewal = Renewal::with_options(config.pki(), pki, address);
+        let mut renewal = Renewal::new(config.pki(), pki, address);
         let kubeconfig = if config.is_read_only { None } else { renewal.write_kubeconfig()? };
         if environment.socket.is_some() {
             // The client that caused this start has no way to wait for /readyz first.
@@ -226,10 +226,7 @@ impl Instance {
     /// Runs a start up to where it would bind the port, in the environment of a dry run. Returns what it takes to reach
     /// the store and to decrypt its values.
     #[boxed::future]
-    pub async fn dry_run(
-        config: &ServerConfig,
-        environment: &Environment,
-    ) -> Result<(Egress, Option<Arc<Encryption>>)> {
+    pub async fn dry_run(config: &Config, environment: &Environment) -> Result<(Egress, Option<Arc<Encryption>>)> {
         let lifecycle = Lifecycle::new(config.serving.shutdown.clone());
         let Files { pki, .. } = Files::open(config, environment)?;
         Ok(chain::assemble(config, &pki, &lifecycle, environment).await?.into_store_access())

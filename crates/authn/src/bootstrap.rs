@@ -38,7 +38,7 @@ pub struct BootstrapTokens {
 
 impl BootstrapTokens {
     /// Creates an authenticator over these secrets, for a server with these audiences.
-    pub fn with_secrets(audiences: Arc<[Str]>, secrets: impl Secrets + 'static) -> Self {
+    pub fn new(audiences: Arc<[Str]>, secrets: impl Secrets + 'static) -> Self {
         BootstrapTokens { audiences, secrets: Box::new(secrets) }
     }
 }

@@ -39,11 +39,8 @@ use std::{
 };
 
 use anyhow::{Result, anyhow};
-pub use archive::{
-    FORMAT,
-    rewrite::{replace_parts, replace_snapshot},
-};
-use configuration::{config::ServerConfig, record};
+pub use archive::{FORMAT, rewrite::replace_parts};
+use configuration::{config::Config, record};
 pub use create::{backup, backup_to_scratch, refuse_damaged_files, refuse_outdated_store};
 pub use damage::StartErrors;
 pub use encrypted::{Encryptor, backup_encrypted};
@@ -58,9 +55,7 @@ pub use preflight::KeyReview;
 pub use repair::{OlderBackup, REPAIR_STAGING, Repair};
 pub use replaced_keys::ReplacedKeys;
 pub use required_store::require_store;
-pub use restore::{
-    Existing, Restored, moved_aside_keys, refuse_interrupted_restore, restore_store, restore_with_revocations,
-};
+pub use restore::{Existing, Restored, moved_aside_keys, refuse_interrupted_restore, restore, restore_store};
 pub use revocations::revocations_in;
 pub use scratch::ScratchFile;
 pub use service_ca::{record_service_ca, refuse_lost_service_ca};
@@ -91,7 +86,7 @@ pub(crate) type Observer<'a> = &'a mut dyn FnMut(&'static str, u64) -> io::Resul
 /// subcommand, runs the schedule once `ready` is canceled, and returns the source of further backups. All of it ends when
 /// shutdown is requested. `encryptor` is that of scheduled backups, if they have recipients.
 pub fn serve(
-    config: &ServerConfig,
+    config: &Config,
     pki: &Pki,
     (store, encryption): (Option<Arc<Embedded>>, Option<Arc<Encryption>>),
     registry: &prometheus::Registry,

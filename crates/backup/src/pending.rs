@@ -10,7 +10,7 @@ use std::{
 
 use anyhow::Result;
 use configuration::{
-    config::{ServerConfig, data_dir},
+    config::{Config, data_dir},
     flags::Parsed,
     record::Record,
 };
@@ -26,7 +26,7 @@ use super::{
 /// The files that a start has to generate before it can read its configuration.
 pub struct PendingFiles {
     /// The configuration as far as it can be read without them.
-    config: ServerConfig,
+    config: Config,
     /// The absolute paths by which the configuration names them.
     named: BTreeSet<PathBuf>,
     /// The keys among them.
@@ -45,7 +45,7 @@ impl PendingFiles {
         if missing.is_empty() || may_be_unmounted(&data_dir.join("pki")) {
             return None;
         }
-        let (config, _) = ServerConfig::with_errors(&without_pipes(flags));
+        let (config, _) = Config::with_errors(&without_pipes(flags));
         let names_of = |generated: &Path| {
             let generated = destination(generated);
             Vec::from_iter(missing.iter().filter(|path| destination(path) == generated).cloned())
@@ -66,7 +66,7 @@ impl PendingFiles {
     }
 
     /// Returns the configuration, whose invalid parts have defaults.
-    pub fn config(&self) -> &ServerConfig {
+    pub fn config(&self) -> &Config {
         &self.config
     }
 
@@ -104,13 +104,13 @@ fn may_be_unmounted(directory: &Path) -> bool {
 
 /// Returns the keys that a start may generate: those that it does anyway, and those that the store knows as its own.
 /// Any other file at such a path may be the operator's.
-fn own_keys(config: &ServerConfig) -> impl Iterator<Item = &'static RootKey> {
+fn own_keys(config: &Config) -> impl Iterator<Item = &'static RootKey> {
     let known = if config.storage.etcd.is_none() { Inventory::load(&config.data_dir) } else { Inventory::default() };
     RootKey::all()
         .filter(move |key| known.keys.contains_key(key.private) || !key.is_optional() && is_needed(key, config))
 }
 
-fn is_needed(key: &RootKey, config: &ServerConfig) -> bool {
+fn is_needed(key: &RootKey, config: &Config) -> bool {
     key.is_needed(&|flag| config.record.arguments().any(|(name, value)| name == flag && !value.is_empty()))
 }
 

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use configuration::{
-    config::ServerConfig,
+    config::Config,
     record::{RECORD, Record},
 };
 use storage::embedded::holds_store;
@@ -21,7 +21,7 @@ pub struct KeyReview(Option<Inventory>);
 
 impl KeyReview {
     /// Compares the generated keys with those that belong to the store, and logs a warning for each difference.
-    pub fn new(config: &ServerConfig) -> Self {
+    pub fn new(config: &Config) -> Self {
         let (data_dir, is_embedded) = (&config.data_dir, config.storage.etcd.is_none());
         let has_store = is_embedded && holds_store(&data_dir.join(STORE));
         if !has_store && !was_served(data_dir) {

@@ -53,13 +53,9 @@ pub struct Repair<'a> {
 }
 
 impl Repair<'_> {
-    /// Returns what became of the store, and a line of the report for each further finding. Blocks.
-    pub fn run(&self) -> Result<(Repaired, Vec<String>)> {
-        self.run_with_older(&[], &mut |_, _| Ok(()))
-    }
-
-    /// Like [`Repair::run`], and takes the objects and keys that the backup has lost too from `older` ones, in order.
-    pub fn run_with_older(&self, older: &[&dyn OlderBackup], observe: Observer<'_>) -> Result<(Repaired, Vec<String>)> {
+    /// Returns what became of the store, and a line of the report for each further finding. The objects and keys that
+    /// the backup has lost too are taken from `older` ones, in order. Blocks.
+    pub fn run(&self, older: &[&dyn OlderBackup], observe: Observer<'_>) -> Result<(Repaired, Vec<String>)> {
         let mut search = Search { backups: older, observe, unread: BTreeSet::new() };
         let file = self.backup.map(|(file, _)| File::open(file)).transpose()?.filter(archive::is_backup);
         let saved = file.map(|file| archive::read(file, &mut |_, _| Ok(()))).transpose()?;

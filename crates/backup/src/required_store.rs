@@ -4,7 +4,7 @@ use std::path::Path;
 
 use anyhow::{Result, bail, ensure};
 use configuration::{
-    config::ServerConfig,
+    config::Config,
     data_dir,
     flags::Parsed,
     record::{RECORD, Record},
@@ -14,7 +14,7 @@ use storage::embedded::holds_store;
 use super::{MIGRATED, STORE, keys::was_served};
 
 /// Fails if the flags choose the embedded store, and the cluster is in etcd or its store is gone. Changes nothing.
-pub fn require_store(config: &ServerConfig) -> Result<()> {
+pub fn require_store(config: &Config) -> Result<()> {
     if config.storage.etcd.is_some() {
         return Ok(());
     }

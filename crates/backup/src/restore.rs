@@ -96,7 +96,7 @@ pub fn moved_aside_keys(data_dir: &Path) -> Option<PathBuf> {
 /// Restores `file`, which has been verified. Changes nothing if it fails. Blocks.
 ///
 /// A backup also gets the `later` revocations. Returns sentences on those kept and those lost.
-pub fn restore_with_revocations(
+pub fn restore(
     file: &Path,
     verified: &Verified,
     data_dir: &Path,

@@ -1,4 +1,4 @@
-//! kube-apiserver's command line: the table of flags, and the validated [`config::ServerConfig`] that they yield.
+//! kube-apiserver's command line: the table of flags, and the validated [`config::Config`] that they yield.
 //!
 //! This crate is a part of the binary, and not a supported interface.
 

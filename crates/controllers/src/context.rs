@@ -47,7 +47,7 @@ pub struct ControllerContext {
     /// The CAs that sign certificate requests.
     pub(crate) authorities: Arc<Authorities>,
     /// The keys that sign the tokens in Secrets.
-    pub(crate) token_keys: Option<KeySource>,
+    pub(crate) token_keys: KeySource,
     /// The term in which the controller may write.
     pub(crate) term: Weak<Term>,
 }

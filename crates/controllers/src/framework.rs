@@ -6,7 +6,7 @@ use apimachinery::Str;
 use generic_server::tasks::Task;
 use kube_core::service_accounts::KeySource;
 use settings::{
-    controllers::{CONTROLLERS, ControllerId},
+    controllers::{CONTROLLERS, Controller},
     selection::Selection,
 };
 use tokio::sync::watch;
@@ -46,8 +46,9 @@ pub struct Framework {
 }
 
 impl Framework {
-    /// Creates the framework. Without `token_keys`, the token controller is left out.
-    pub fn new(options: ControllerOptions<'_>, token_keys: Option<&KeySource>, root_ca: &watch::Receiver<Str>) -> Self {
+    /// Creates the framework.
+    pub fn new(options: ControllerOptions<'_>) -> Self {
+        let root_ca = options.root_ca.borrow().clone();
         let shared = ControllerContext {
             hangs: Arc::default(),
             pipeline_slot: options.pipeline_slot,
@@ -58,10 +59,10 @@ impl Framework {
             metrics: Metrics::new(options.metrics),
             families: Families::new(options.metrics),
             single: options.single,
-            root_ca: options.root_ca,
-            root_ca_updates: root_ca.clone(),
+            root_ca,
+            root_ca_updates: options.root_ca,
             authorities: Arc::new(options.authorities),
-            token_keys: token_keys.cloned(),
+            token_keys: options.token_keys,
             term: Weak::new(),
         };
         Framework { shared, selection: options.selection.clone(), identity: options.identity }
@@ -74,8 +75,7 @@ impl Framework {
             return None;
         }
         let (election, leadership) = self.election(leadership::CONTROLLERS);
-        let can_run = |id: ControllerId| id != ControllerId::ServiceAccountToken || self.shared.token_keys.is_some();
-        let selected = CONTROLLERS.iter().filter(|known| self.selection.has(known.name) && can_run(known.id));
+        let selected = CONTROLLERS.iter().filter(|known| self.selection.has(known.name));
         let tasks =
             selected.map(|known| self.controller(known.name, known.account, &leadership, entry_point(known.id)));
         Some((std::iter::once(election).chain(tasks).collect(), leadership))

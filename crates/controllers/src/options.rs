@@ -5,8 +5,10 @@ use std::sync::Arc;
 use apimachinery::Str;
 use arc_swap::ArcSwap;
 use generic_server::table::ResourceTable;
+use kube_core::service_accounts::KeySource;
 use registry::{Lister, Listers};
 use settings::{authorities::Authorities, selection::Selection};
+use tokio::sync::watch;
 
 use crate::client::PipelineSlot;
 
@@ -29,7 +31,9 @@ pub struct ControllerOptions<'a> {
     /// This server's identity in leases.
     pub identity: Str,
     /// The PEM CA bundle that pods use to trust this server.
-    pub root_ca: Str,
+    pub root_ca: watch::Receiver<Str>,
+    /// The keys that sign the tokens in Secrets.
+    pub token_keys: KeySource,
     /// The CAs that sign certificate requests.
     pub authorities: Authorities,
 }

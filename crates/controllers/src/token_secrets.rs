@@ -151,8 +151,8 @@ async fn filled(shared: &ControllerContext, secret: &Value, account: Meta<'_>) -
     if held("namespace").is_empty() {
         missing.push(("namespace", BASE64.encode(account.namespace())));
     }
-    if let Some(keys) = shared.token_keys.as_ref().filter(|_| held("token").is_empty()) {
-        missing.push(("token", BASE64.encode(keys.legacy_token(account, Meta::of(secret).name()).await?)));
+    if held("token").is_empty() {
+        missing.push(("token", BASE64.encode(shared.token_keys.legacy_token(account, Meta::of(secret).name()).await?)));
     }
     if missing.is_empty() {
         return Ok(None);

@@ -2,7 +2,7 @@
 
 use std::{future::Future, pin::Pin, sync::Arc};
 
-use settings::controllers::ControllerId;
+use settings::controllers::Controller;
 
 use crate::{
     attributes_class_protection, bootstrap_tokens, certificates, context::ControllerContext, disruption, endpoints,
@@ -14,42 +14,42 @@ use crate::{
 pub type Work = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 /// Returns the function that is called each time the controller takes over.
-pub(crate) fn entry_point(id: ControllerId) -> fn(Arc<ControllerContext>, Ready) -> Work {
+pub(crate) fn entry_point(id: Controller) -> fn(Arc<ControllerContext>, Ready) -> Work {
     match id {
-        ControllerId::Namespace => |shared, ready| Box::pin(namespace::run(shared, ready)),
-        ControllerId::ServiceAccount => |shared, ready| Box::pin(service_accounts::run(shared, ready)),
-        ControllerId::ServiceAccountToken => {
+        Controller::Namespace => |shared, ready| Box::pin(namespace::run(shared, ready)),
+        Controller::ServiceAccount => |shared, ready| Box::pin(service_accounts::run(shared, ready)),
+        Controller::ServiceAccountToken => {
             |shared, ready| Box::pin(root_ca::restart_on_change(shared, ready, token_secrets::run))
         }
-        ControllerId::RootCaPublisher => {
+        Controller::RootCaPublisher => {
             |shared, ready| Box::pin(root_ca::restart_on_change(shared, ready, root_ca::run))
         }
-        ControllerId::GarbageCollector => |shared, ready| Box::pin(garbage::run(shared, ready)),
-        ControllerId::ResourceQuota => |shared, ready| Box::pin(resource_quota::run(shared, ready)),
-        ControllerId::Endpoints => |shared, ready| Box::pin(endpoints::run(shared, ready)),
-        ControllerId::EndpointSlice => |shared, ready| Box::pin(endpoints::slices(shared, ready)),
-        ControllerId::EndpointSliceMirroring => |shared, ready| Box::pin(endpoints::mirror(shared, ready)),
-        ControllerId::Disruption => |shared, ready| Box::pin(disruption::run(shared, ready)),
-        ControllerId::LegacyTokenCleaner => |shared, ready| Box::pin(legacy_tokens::run(shared, ready)),
-        ControllerId::CsrApproving => |shared, ready| Box::pin(certificates::approve(shared, ready)),
-        ControllerId::CsrSigning => |shared, ready| Box::pin(certificates::sign(shared, ready)),
-        ControllerId::TrustBundlePublisher => {
+        Controller::GarbageCollector => |shared, ready| Box::pin(garbage::run(shared, ready)),
+        Controller::ResourceQuota => |shared, ready| Box::pin(resource_quota::run(shared, ready)),
+        Controller::Endpoints => |shared, ready| Box::pin(endpoints::run(shared, ready)),
+        Controller::EndpointSlice => |shared, ready| Box::pin(endpoints::slices(shared, ready)),
+        Controller::EndpointSliceMirroring => |shared, ready| Box::pin(endpoints::mirror(shared, ready)),
+        Controller::Disruption => |shared, ready| Box::pin(disruption::run(shared, ready)),
+        Controller::LegacyTokenCleaner => |shared, ready| Box::pin(legacy_tokens::run(shared, ready)),
+        Controller::CsrApproving => |shared, ready| Box::pin(certificates::approve(shared, ready)),
+        Controller::CsrSigning => |shared, ready| Box::pin(certificates::sign(shared, ready)),
+        Controller::TrustBundlePublisher => {
             |shared, ready| Box::pin(root_ca::restart_on_change(shared, ready, certificates::publish))
         }
-        ControllerId::CsrCleaner => |shared, ready| Box::pin(certificates::clean(shared, ready)),
-        ControllerId::PodCertificateRequestCleaner => {
+        Controller::CsrCleaner => |shared, ready| Box::pin(certificates::clean(shared, ready)),
+        Controller::PodCertificateRequestCleaner => {
             |shared, ready| Box::pin(certificates::clean_pod_requests(shared, ready))
         }
-        ControllerId::TokenCleaner => |shared, ready| Box::pin(bootstrap_tokens::run(shared, ready)),
-        ControllerId::ClusterRoleAggregation => |shared, ready| Box::pin(role_aggregation::run(shared, ready)),
-        ControllerId::ClaimProtection => |shared, ready| Box::pin(volume_protection::claims(shared, ready)),
-        ControllerId::VolumeProtection => |shared, ready| Box::pin(volume_protection::volumes(shared, ready)),
-        ControllerId::AttributesClassProtection => {
+        Controller::TokenCleaner => |shared, ready| Box::pin(bootstrap_tokens::run(shared, ready)),
+        Controller::ClusterRoleAggregation => |shared, ready| Box::pin(role_aggregation::run(shared, ready)),
+        Controller::ClaimProtection => |shared, ready| Box::pin(volume_protection::claims(shared, ready)),
+        Controller::VolumeProtection => |shared, ready| Box::pin(volume_protection::volumes(shared, ready)),
+        Controller::AttributesClassProtection => {
             |shared, ready| Box::pin(attributes_class_protection::run(shared, ready))
         }
-        ControllerId::StorageVersionMigrator => |shared, ready| Box::pin(migrations::run(shared, ready)),
-        ControllerId::StorageVersionCollector => |shared, ready| Box::pin(storage_versions::run(shared, ready)),
-        ControllerId::TtlAfterFinished => |shared, ready| Box::pin(ttl_after_finished::run(shared, ready)),
+        Controller::StorageVersionMigrator => |shared, ready| Box::pin(migrations::run(shared, ready)),
+        Controller::StorageVersionCollector => |shared, ready| Box::pin(storage_versions::run(shared, ready)),
+        Controller::TtlAfterFinished => |shared, ready| Box::pin(ttl_after_finished::run(shared, ready)),
         _ => unreachable!("{id:?} has no entry point"),
     }
 }
@@ -58,7 +58,7 @@ pub(crate) fn entry_point(id: ControllerId) -> fn(Arc<ControllerContext>, Ready)
 mod tests {
     use settings::controllers::CONTROLLERS;
 
-    /// The compiler cannot check this, because `ControllerId` may grow.
+    /// The compiler cannot check this, because `Controller` may grow.
     #[test]
     fn every_controller_has_an_entry_point() {
         for entry in CONTROLLERS {

@@ -113,7 +113,7 @@ struct Served {
 
 impl<'a> Setup<'a> {
     fn new(options: &'a Options) -> Self {
-        let mut pki = Pki::given_with(options);
+        let mut pki = Pki::given(options);
         let [ca, proxy_ca] = ["ca.crt", "front-proxy-ca.crt"].map(|name| folder(options).join(name));
         pki.own_ca = pki.needs_ca().then(|| ca.clone());
         let serving_dir = options.serving.certificate_dir.clone().unwrap_or_else(|| folder(options));

@@ -36,7 +36,7 @@ struct Source {
 
 impl Expiry {
     /// Makes the collector for a server's certificates.
-    pub fn with_options(options: &Options, pki: &Pki) -> Self {
+    pub fn new(options: &Options, pki: &Pki) -> Self {
         let pairs = [
             ("serving", Some(&pki.tls.default)),
             ("loopback", pki.loopback.as_ref()),

@@ -63,7 +63,7 @@ pub struct Pki {
     /// The client certificate for kubelets.
     pub kubelet_client: CertificateFiles,
     /// The service account signing key; `None` if only verification keys were given. A generated key does not exist
-    /// until [`Pki::make_service_account_key_with`] runs, because it takes longer than everything else.
+    /// until [`Pki::make_service_account_key`] runs, because it takes longer than everything else.
     pub service_account_signing_key: Option<PathBuf>,
     /// Service account verification keys (public keys, or private keys to derive them from).
     pub service_account_keys: Vec<PathBuf>,
@@ -89,17 +89,17 @@ impl Pki {
     ///
     /// # Errors
     /// A directory or file cannot be read or written, or has invalid contents.
-    pub fn ensure_with(options: &Options) -> Result<Self, PkiError> {
+    pub fn ensure(options: &Options) -> Result<Self, PkiError> {
         Self::ensure_in(options, Pass::now(Phase::Start))
     }
 
-    /// Returns what [`Pki::ensure_with`] would, and why it would fail, without writing anything. Files that it would
+    /// Returns what [`Pki::ensure`] would, and why it would fail, without writing anything. Files that it would
     /// generate have empty paths.
-    pub fn inspect_with(options: &Options) -> (Self, Vec<PkiError>) {
+    pub fn inspect(options: &Options) -> (Self, Vec<PkiError>) {
         Self::inspect_in(options, Phase::DryRun)
     }
 
-    /// Like [`Pki::inspect_with`], for a read-only server. It takes valid certificates as they are, also those that
+    /// Like [`Pki::inspect`], for a read-only server. It takes valid certificates as they are, also those that
     /// are due for renewal or lack this machine's names.
     pub fn read_only(options: &Options) -> (Self, Vec<PkiError>) {
         Self::inspect_in(options, Phase::ReadOnly)
@@ -108,12 +108,12 @@ impl Pki {
     fn inspect_in(options: &Options, phase: Phase) -> (Self, Vec<PkiError>) {
         match Self::ensure_in(options, Pass::now(phase)) {
             Ok(pki) => (pki, Vec::new()),
-            Err(error) => (Self::given_with(options), vec![error]),
+            Err(error) => (Self::given(options), vec![error]),
         }
     }
 
     fn ensure_in(options: &Options, pass: Pass) -> Result<Self, PkiError> {
-        let mut pki = Self::given_with(options);
+        let mut pki = Self::given(options);
         if let Err(error) = pki.generate_missing(options, pass) {
             pki = Self::without_generated(options, error)?;
         }
@@ -123,7 +123,7 @@ impl Pki {
     }
 
     /// Returns the files that flags name, with empty paths for the others.
-    pub fn given_with(options: &Options) -> Self {
+    pub fn given(options: &Options) -> Self {
         let or_unset = |files: Option<CertificateFiles>| {
             files.unwrap_or(CertificateFiles { certificate: PathBuf::new(), key: PathBuf::new() })
         };
@@ -161,7 +161,7 @@ impl Pki {
     /// Handles a failure to generate files. Upstream runs without them, so a read-only directory is no error if flags
     /// give all that upstream requires and no generated CA is in use.
     fn without_generated(options: &Options, error: PkiError) -> Result<Self, PkiError> {
-        let given = Self::given_with(options);
+        let given = Self::given(options);
         let has_token_keys = options.service_account_signing_key.is_some()
             || !options.service_account_keys.is_empty()
             || options.has_external_signer;
@@ -270,7 +270,7 @@ impl Pki {
     ///
     /// # Errors
     /// A file cannot be read or written.
-    pub fn make_service_account_key_with(options: &Options) -> Result<(), PkiError> {
+    pub fn make_service_account_key(options: &Options) -> Result<(), PkiError> {
         authority::ensure_service_account_key(&Folder::open(&folder(options))?)
     }
 

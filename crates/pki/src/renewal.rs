@@ -28,7 +28,7 @@ pub struct Renewal {
 
 impl Renewal {
     /// Prepares the renewal for a server that listens on `address`.
-    pub fn with_options(options: Options, pki: Pki, address: SocketAddr) -> Self {
+    pub fn new(options: Options, pki: Pki, address: SocketAddr) -> Self {
         Renewal { options, pki, address, kubeconfig: None }
     }
 
@@ -81,7 +81,7 @@ impl Renewal {
     }
 
     pub(super) fn check(&mut self, pass: Pass) -> Result<(), PkiError> {
-        let renewed = Pki::given_with(&self.options).generate_missing(&self.options, pass);
+        let renewed = Pki::given(&self.options).generate_missing(&self.options, pass);
         if let Some(path) = self.write_kubeconfig()?.filter(|_| self.kubeconfig.is_some()) {
             tracing::info!(path = %path.display(), "updated the admin kubeconfig");
         }

@@ -41,7 +41,7 @@ impl ServingAddresses {
     pub fn set(&self, of_service: &[IpAddr]) -> Result<(), PkiError> {
         let options = self.options_with(of_service.iter().copied());
         if self.certified().is_some_and(|certified| certified != addresses(serving_leaf(&options).sans)) {
-            Pki::ensure_with(&options)?;
+            Pki::ensure(&options)?;
         }
         Ok(())
     }
@@ -54,7 +54,7 @@ impl ServingAddresses {
             return Ok(true);
         }
         let options = self.options_with(of_service.iter().copied());
-        Pki::given_with(&options).generate_missing(&options, Pass::now(Phase::Running))?;
+        Pki::given(&options).generate_missing(&options, Pass::now(Phase::Running))?;
         Ok(has_all())
     }
 

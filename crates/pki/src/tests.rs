@@ -1,6 +1,6 @@
 use std::{ffi::OsString, fs, os::unix::fs::PermissionsExt as _, path::Path};
 
-use configuration::{config::ServerConfig, flags};
+use configuration::{config::Config, flags};
 use generic_server::transport::Tls;
 use x509::pem::Pem;
 
@@ -10,7 +10,7 @@ fn options(folder: &Path, more: &[&str]) -> Options {
     let data_dir = format!("--data-dir={}", folder.display());
     let arguments = std::iter::once(data_dir.as_str()).chain(more.iter().copied());
     let flags = flags::parse(arguments.map(OsString::from)).expect("parses");
-    ServerConfig::from_flags(&flags).expect("is valid").pki()
+    Config::from_flags(&flags).expect("is valid").pki()
 }
 
 /// Returns every file under the directory, with its content.
@@ -41,8 +41,8 @@ fn everything_is_made_once_for_the_owner_alone_and_reused() {
     let folder = tempfile::tempdir().expect("a folder");
     let data = folder.path().join("data");
     let options = options(&data, &[]);
-    let pki = Pki::ensure_with(&options).expect("is made");
-    Pki::make_service_account_key_with(&options).expect("is made");
+    let pki = Pki::ensure(&options).expect("is made");
+    Pki::make_service_account_key(&options).expect("is made");
     let kubeconfig =
         pki.write_kubeconfig(options.serving.bind_address, 6443).expect("is written").expect("there is one");
     assert!(kubeconfig.is_absolute());
@@ -57,8 +57,8 @@ fn everything_is_made_once_for_the_owner_alone_and_reused() {
         assert_eq!(fs::metadata(&path).expect("is there").permissions().mode() & 0o777, 0o700, "{}", path.display());
     }
 
-    let pki = Pki::ensure_with(&options).expect("is found");
-    Pki::make_service_account_key_with(&options).expect("is found");
+    let pki = Pki::ensure(&options).expect("is found");
+    Pki::make_service_account_key(&options).expect("is found");
     pki.write_kubeconfig(options.serving.bind_address, 6443).expect("is written");
     assert!(files(&data) == first, "a second start changes nothing");
 }
@@ -66,7 +66,7 @@ fn everything_is_made_once_for_the_owner_alone_and_reused() {
 #[test]
 fn the_serving_certificate_has_the_names_that_clients_use() {
     let folder = tempfile::tempdir().expect("a folder");
-    let pki = Pki::ensure_with(&options(folder.path(), &["--advertise-address=192.0.2.7"])).expect("is made");
+    let pki = Pki::ensure(&options(folder.path(), &["--advertise-address=192.0.2.7"])).expect("is made");
     let names = alternative_names(&pki.tls.default.certificate).join("\n");
     for name in [
         "localhost",
@@ -84,34 +84,34 @@ fn the_serving_certificate_has_the_names_that_clients_use() {
 #[test]
 fn a_certificate_that_no_longer_fits_is_made_anew_by_the_same_authority() {
     let folder = tempfile::tempdir().expect("a folder");
-    let before = Pki::ensure_with(&options(folder.path(), &[])).expect("is made");
+    let before = Pki::ensure(&options(folder.path(), &[])).expect("is made");
     let authority = fs::read(&before.client_ca).expect("a file");
     let serving = fs::read(&before.tls.default.certificate).expect("a file");
     let other_network = options(folder.path(), &["--service-cluster-ip-range=10.96.0.0/16"]);
-    let after = Pki::ensure_with(&other_network).expect("is renewed");
+    let after = Pki::ensure(&other_network).expect("is renewed");
     assert_eq!(fs::read(&after.client_ca).expect("a file"), authority);
     assert_ne!(fs::read(&after.tls.default.certificate).expect("a file"), serving);
 
     // A key that does not match its certificate, as after a crash between two writes.
     fs::copy(&after.proxy_client.key, &after.tls.default.key).expect("copies");
-    let mended = Pki::ensure_with(&other_network).expect("is mended");
+    let mended = Pki::ensure(&other_network).expect("is mended");
     Tls::load(mended.tls).expect("can be served with");
 
     // A new CA reissues everything.
     fs::remove_file(folder.path().join("pki/ca.crt")).expect("removes");
     fs::remove_file(folder.path().join("pki/ca.key")).expect("removes");
     let admin = fs::read(folder.path().join("pki/admin.crt")).expect("a file");
-    Pki::ensure_with(&other_network).expect("is made");
+    Pki::ensure(&other_network).expect("is made");
     assert_ne!(fs::read(folder.path().join("pki/admin.crt")).expect("a file"), admin);
 }
 
 #[test]
 fn flags_replace_the_pieces_that_they_name() {
     let given = tempfile::tempdir().expect("a folder");
-    let given = Pki::ensure_with(&options(given.path(), &[])).map(|pki| (given, pki)).expect("is made");
+    let given = Pki::ensure(&options(given.path(), &[])).map(|pki| (given, pki)).expect("is made");
     let (certificate, key) = (&given.1.tls.default.certificate, &given.1.tls.default.key);
     let folder = tempfile::tempdir().expect("a folder");
-    let pki = Pki::ensure_with(&options(
+    let pki = Pki::ensure(&options(
         folder.path(),
         &[
             &format!("--tls-cert-file={}", certificate.display()),
@@ -134,7 +134,7 @@ fn flags_replace_the_pieces_that_they_name() {
 #[test]
 fn a_certificate_that_somebody_put_into_the_cert_dir_is_used_and_one_of_our_own_is_kept_there() {
     let theirs = tempfile::tempdir().expect("a folder");
-    let made = Pki::ensure_with(&options(theirs.path(), &[])).expect("is made");
+    let made = Pki::ensure(&options(theirs.path(), &[])).expect("is made");
     let dir = tempfile::tempdir().expect("a folder");
     // Any certificate other than our serving certificates stands in for an externally provided one.
     fs::copy(&made.proxy_client.certificate, dir.path().join("apiserver.crt")).expect("copies");
@@ -142,14 +142,14 @@ fn a_certificate_that_somebody_put_into_the_cert_dir_is_used_and_one_of_our_own_
     let before = files(dir.path());
     let folder = tempfile::tempdir().expect("a folder");
     let cert_dir = format!("--cert-dir={}", dir.path().display());
-    let pki = Pki::ensure_with(&options(folder.path(), &[&cert_dir])).expect("is found");
+    let pki = Pki::ensure(&options(folder.path(), &[&cert_dir])).expect("is found");
     assert_eq!(pki.tls.default.certificate, dir.path().join("apiserver.crt"));
     assert!(files(dir.path()) == before);
     Tls::load(pki.tls).expect("can be served with");
 
     fs::remove_file(dir.path().join("apiserver.crt")).expect("removes");
     for _ in 0..2 {
-        let pki = Pki::ensure_with(&options(folder.path(), &[&cert_dir])).expect("is made");
+        let pki = Pki::ensure(&options(folder.path(), &[&cert_dir])).expect("is made");
         assert_eq!(pki.tls.default.certificate, dir.path().join("apiserver.crt"));
         assert!(pki.server_ca.ends_with("ca.crt"));
     }
@@ -160,12 +160,12 @@ fn a_folder_that_cannot_be_used_is_named() {
     let folder = tempfile::tempdir().expect("a folder");
     let file = folder.path().join("file");
     fs::write(&file, "").expect("writes");
-    let error = Pki::ensure_with(&options(&file, &[])).expect_err("is refused").to_string();
+    let error = Pki::ensure(&options(&file, &[])).expect_err("is refused").to_string();
     assert!(error.starts_with(&format!("{}: ", file.join("pki").display())), "{error}");
 
-    Pki::ensure_with(&options(folder.path(), &[])).expect("is made");
+    Pki::ensure(&options(folder.path(), &[])).expect("is made");
     fs::write(folder.path().join("pki/ca.crt"), "rubbish").expect("writes");
-    let error = Pki::ensure_with(&options(folder.path(), &[])).expect_err("is refused").to_string();
+    let error = Pki::ensure(&options(folder.path(), &[])).expect_err("is refused").to_string();
     assert!(error.contains("pki/ca.crt: "), "an authority is never replaced silently: {error}");
 }
 
@@ -181,7 +181,7 @@ fn on_etcd(data: &Path, given: &Pki, more: &[(&str, &PathBuf)]) -> Options {
 #[test]
 fn only_needed_files_are_generated() {
     let folder = tempfile::tempdir().expect("a folder");
-    let given = Pki::ensure_with(&options(&folder.path().join("given"), &[])).expect("is made");
+    let given = Pki::ensure(&options(&folder.path().join("given"), &[])).expect("is made");
     let all = [
         ("client-ca-file", &given.client_ca),
         ("kubelet-client-certificate", &given.kubelet_client.certificate),
@@ -191,9 +191,9 @@ fn only_needed_files_are_generated() {
         ("proxy-client-key-file", &given.proxy_client.key),
     ];
     let data = folder.path().join("data");
-    Pki::ensure_with(&on_etcd(&data, &given, &all)).expect("is given");
+    Pki::ensure(&on_etcd(&data, &given, &all)).expect("is given");
     assert!(!data.exists());
-    Pki::ensure_with(&on_etcd(&data, &given, &all[..3])).expect("is made");
+    Pki::ensure(&on_etcd(&data, &given, &all[..3])).expect("is made");
     let names: Vec<_> = files(&data).into_iter().filter_map(|(path, _)| path.file_name().map(OsString::from)).collect();
     assert_eq!(names, ["front-proxy-ca.crt", "front-proxy-ca.key", "front-proxy-client.crt", "front-proxy-client.key"]);
 }
@@ -203,7 +203,7 @@ fn read_only_directory_omits_optional_files() {
     use std::io::ErrorKind::{ReadOnlyFilesystem, StorageFull};
     let folder = tempfile::tempdir().expect("a folder");
     let (used, unused) = (folder.path().join("used"), folder.path().join("unused"));
-    let given = Pki::ensure_with(&options(&used, &[])).expect("is made");
+    let given = Pki::ensure(&options(&used, &[])).expect("is made");
     let after =
         |options: Options, kind| Pki::without_generated(&options, PkiError::io(&unused, &std::io::Error::from(kind)));
     let pki = after(on_etcd(&unused, &given, &[]), ReadOnlyFilesystem).expect("suffices");
@@ -330,11 +330,8 @@ fn half_a_ca_is_not_replaced() {
 fn running_server_renews_kubeconfig() {
     let dir = tempfile::tempdir().expect("a directory");
     let options = options(dir.path(), &[]);
-    let mut renewal = Renewal::with_options(
-        options.clone(),
-        Pki::ensure_with(&options).expect("is made"),
-        ([127, 0, 0, 1], 1).into(),
-    );
+    let mut renewal =
+        Renewal::new(options.clone(), Pki::ensure(&options).expect("is made"), ([127, 0, 0, 1], 1).into());
     let path = renewal.write_kubeconfig().expect("is written").expect("there is one");
     let in_days = |days| Pass { phase: Phase::Running, now: now() + days * DAY };
     fs::write(&path, "edited").expect("writes");
@@ -396,20 +393,20 @@ fn replicas_share_a_new_directory() {
 fn inspection_writes_nothing() {
     let dir = tempfile::tempdir().expect("a directory");
     let options = options(&dir.path().join("data"), &[]);
-    let (pki, errors) = Pki::inspect_with(&options);
+    let (pki, errors) = Pki::inspect(&options);
     assert!(
         errors.is_empty() && is_unset(&pki.client_ca) && is_unset(&pki.tls.default.key) && !options.data_dir.exists()
     );
-    let made = Pki::ensure_with(&options).expect("is made");
-    assert_eq!(Pki::inspect_with(&options).0.tls.default, made.tls.default);
+    let made = Pki::ensure(&options).expect("is made");
+    assert_eq!(Pki::inspect(&options).0.tls.default, made.tls.default);
     fs::write(&made.client_ca, "rubbish").expect("writes");
-    assert_eq!(Pki::inspect_with(&options).1.len(), 1);
+    assert_eq!(Pki::inspect(&options).1.len(), 1);
 }
 
 #[test]
 fn flipped_ca_is_detected() {
     let dir = tempfile::tempdir().expect("a directory");
-    Pki::ensure_with(&options(dir.path(), &[])).expect("is made");
+    Pki::ensure(&options(dir.path(), &[])).expect("is made");
     let ca = &ROOT_KEYS[0];
     let [key, pem] = [ca.private, ca.public].map(|name| fs::read(dir.path().join(name)).expect("a file"));
     let fingerprint = ca.private_fingerprint(&key, None);

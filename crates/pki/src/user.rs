@@ -34,7 +34,7 @@ pub struct User {
 impl User {
     /// Issues a certificate with a new key, and returns it with its expiry in Unix seconds. That is earlier than asked
     /// for if the CA expires first.
-    pub fn issue_with(&self, options: &Options) -> Result<(Credentials, i64)> {
+    pub fn issue(&self, options: &Options) -> Result<(Credentials, i64)> {
         let dir = folder(options);
         let own = CertificateFiles { certificate: dir.join("ca.crt"), key: dir.join("ca.key") };
         let Some(client_ca) = &options.client_ca else {

@@ -73,7 +73,7 @@ const MANAGED: &[Controller] = &[
 ];
 
 /// Builds the tasks that simulate a cluster with this many nodes, and with rules for how pods behave.
-pub fn tasks_with_rules(framework: &Framework, count: u32, rules: Rules) -> Vec<Task> {
+pub fn tasks(framework: &Framework, count: u32, rules: Rules) -> Vec<Task> {
     let (mut tasks, rules) = (Vec::new(), Arc::new(rules));
     let [manager, scheduling, kubelets] = [MANAGER, SCHEDULER, KUBELETS].map(|office| {
         let (election, leadership) = framework.election(office);

@@ -35,12 +35,7 @@ pub enum Parent<'a> {
 
 impl Tracer {
     /// Creates a tracer and its exporter.
-    pub fn new(per_million: u32, losses: Losses) -> (Self, Exporter) {
-        Self::with_options(per_million, losses, ExportOptions::default())
-    }
-
-    /// Like [`Tracer::new`], with the exporter's settings.
-    pub fn with_options(per_million: u32, losses: Losses, options: ExportOptions) -> (Self, Exporter) {
+    pub fn new(per_million: u32, losses: Losses, options: ExportOptions) -> (Self, Exporter) {
         let (queue, waiting) = Queue::new(options.queue, losses.clone());
         (Tracer(Arc::new(Shared { per_million, queue })), Exporter::new(waiting, losses, options))
     }
@@ -127,7 +122,7 @@ mod tests {
 
     /// Returns the spans that end while `work` runs, in order.
     fn spans(per_million: u32, work: impl FnOnce(&Tracer)) -> Vec<otlp::Span> {
-        let (tracer, mut exporter) = Tracer::new(per_million, Losses::default());
+        let (tracer, mut exporter) = Tracer::new(per_million, Losses::default(), Default::default());
         work(&tracer);
         std::iter::from_fn(|| exporter.next()).map(|ended| ended.span).collect()
     }
@@ -138,7 +133,7 @@ mod tests {
 
     #[tokio::test]
     async fn spans_are_of_the_trace_that_they_are_in() {
-        let (tracer, mut exporter) = Tracer::new(1_000_000, Losses::default());
+        let (tracer, mut exporter) = Tracer::new(1_000_000, Losses::default(), Default::default());
         let outer = request(&tracer, Parent::None);
         let work = async {
             let inner = span::span("List", |a| a.int("items", 3));
@@ -219,7 +214,7 @@ mod tests {
 
     #[tokio::test]
     async fn nested_spans_begin_on_the_way_and_end_the_last_one_first() {
-        let (tracer, mut exporter) = Tracer::new(1_000_000, Losses::default());
+        let (tracer, mut exporter) = Tracer::new(1_000_000, Losses::default(), Default::default());
         let nested = crate::Nested::default();
         let way = async {
             nested.push(request(&tracer, Parent::None));
@@ -254,7 +249,7 @@ mod tests {
     #[test]
     fn what_finds_no_room_is_counted() {
         let losses = Losses::default();
-        let (tracer, _exporter) = Tracer::new(1_000_000, losses.clone());
+        let (tracer, _exporter) = Tracer::new(1_000_000, losses.clone(), Default::default());
         (0..queue::LENGTH + 3).for_each(|_| drop(request(&tracer, Parent::None)));
         assert_eq!(losses.total(), 3);
     }

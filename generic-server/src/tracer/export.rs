@@ -37,7 +37,7 @@ impl Tracing {
         losses.register(metrics);
         let options = Tracing::environment();
         let dial = dialer(options, &self.destination, egress)?;
-        let (tracer, exporter) = Tracer::with_options(self.per_million, losses, options.clone());
+        let (tracer, exporter) = Tracer::new(self.per_million, losses, options.clone());
         let ended = CancellationToken::new();
         let (destination, instance, until) = (self.destination.clone(), instance.to_owned(), ended.clone());
         let task =

@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 
 use configuration::{
-    config::{ServerConfig, collect_warnings, or_authorization_mode},
+    config::{Config, collect_warnings, or_authorization_mode},
     flags::Parsed,
     record::Record,
 };
@@ -18,7 +18,7 @@ enum Values {
     /// A path. Earlier releases recorded some as relative ones.
     File,
     /// They have a default, or depend on other flags.
-    Effective(fn(&ServerConfig) -> Vec<String>),
+    Effective(fn(&Config) -> Vec<String>),
 }
 
 use Values::{Effective, File, List, Text};
@@ -63,7 +63,7 @@ const RELIED_ON: &[(&str, Values, &str)] = &[
 ];
 
 /// Notes the differences and warns of their consequences, or says why it cannot.
-pub(super) fn check(config: &ServerConfig, report: &mut Report) {
+pub(super) fn check(config: &Config, report: &mut Report) {
     const UNCOMPARED: &str = "the flags and their files were not compared with the last start's";
     let data_dir = &config.data_dir;
     if config.is_read_only {
@@ -105,7 +105,7 @@ pub(super) fn check(config: &ServerConfig, report: &mut Report) {
 /// A command line, with absolute paths.
 struct Start {
     flags: Parsed,
-    config: ServerConfig,
+    config: Config,
 }
 
 impl Start {
@@ -116,7 +116,7 @@ impl Start {
         }
         // A start records its authorizers. One that did not was of a release whose default was AlwaysAllow.
         let flags = or_authorization_mode(&record.parsed(), "AlwaysAllow");
-        let (mut config, _) = ServerConfig::with_errors(&flags);
+        let (mut config, _) = Config::with_errors(&flags);
         config.data_dir = std::path::absolute(data_dir).unwrap_or_else(|_| data_dir.to_owned());
         Some(Start { flags, config })
     }
@@ -145,31 +145,31 @@ impl Start {
 }
 
 /// The stored ServiceCIDR outlives another range, but not another IP family.
-fn families(config: &ServerConfig) -> Vec<String> {
+fn families(config: &Config) -> Vec<String> {
     let ranges = ["primary", "secondary"].into_iter().zip(&config.services.cluster_ip_ranges);
     ranges.map(|(rank, range)| format!("{rank} IPv{} range", if range.network.is_ipv4() { 4 } else { 6 })).collect()
 }
 
-fn bootstrap(config: &ServerConfig) -> Vec<String> {
+fn bootstrap(config: &Config) -> Vec<String> {
     if config.authentication.bootstrap_tokens { vec!["setting".to_owned()] } else { Vec::new() }
 }
 
-fn authorizers(config: &ServerConfig) -> Vec<String> {
+fn authorizers(config: &Config) -> Vec<String> {
     config.authorization.authorizers.iter().map(|authorizer| authorizer.of_type.name().to_owned()).collect()
 }
 
-fn kubelet_client(config: &ServerConfig) -> Vec<String> {
+fn kubelet_client(config: &Config) -> Vec<String> {
     let given = config.kubelet.certificate.as_ref().map(|files| files.certificate.display().to_string());
     vec![given.unwrap_or_else(|| "generated certificate".to_owned())]
 }
 
-fn unverified_kubelets(config: &ServerConfig) -> Vec<String> {
+fn unverified_kubelets(config: &Config) -> Vec<String> {
     let is_verified = config.kubelet.ca.is_some() || config.kubelet.uses_client_ca;
     if is_verified { Vec::new() } else { vec!["trust in any kubelet".to_owned()] }
 }
 
 /// Returns the CA of each signer that has one.
-fn signers(config: &ServerConfig) -> Vec<String> {
+fn signers(config: &Config) -> Vec<String> {
     let files = match &config.controllers.authorities {
         Some(given) => [&given.api_server_client, &given.kubelet_client, &given.kubelet_serving, &given.legacy]
             .map(|files| files.as_ref().map(|files| files.certificate.clone())),

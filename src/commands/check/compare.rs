@@ -19,7 +19,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use apimachinery::Value;
 use assembly::chain::trial::TrialServer;
 use configuration::{
-    config::ServerConfig,
+    config::Config,
     flags::{Flag, Parsed, ValueKind},
 };
 use outbound::{ClusterClient, KubeconfigFiles};
@@ -69,7 +69,7 @@ impl Options {
 }
 
 /// Compares the servers, and prints the result together with what the check itself has found.
-pub(super) fn run(options: Options, config: ServerConfig, checked: &super::Report) -> Result<()> {
+pub(super) fn run(options: Options, config: Config, checked: &super::Report) -> Result<()> {
     ensure!(config.storage.etcd.is_some(), "--compare needs the flags of the Go server, with its --etcd-servers");
     let (mut report, render, has_objects) = (Report::default(), options.render, checked.objects > 0);
     let (errors, warnings) = checked.lines();
@@ -101,7 +101,7 @@ pub(super) fn run(options: Options, config: ServerConfig, checked: &super::Repor
     Ok(())
 }
 
-async fn compare(options: Options, config: &ServerConfig, report: &mut Report) -> Result<()> {
+async fn compare(options: Options, config: &Config, report: &mut Report) -> Result<()> {
     let go = ClusterClient::from_kubeconfigs(options.kubeconfig)?.with_user_agent("kube-apiserver-compare");
     crate::commands::progress::announce("starting a read-only server");
     let ours = TrialServer::start(config).await.context("cannot start a read-only server")?;

@@ -1,12 +1,12 @@
 //! Compares `--backup-url` with what the store has uploaded.
 
-use configuration::config::ServerConfig;
+use configuration::config::Config;
 use continuous_backup::{Backup, Finding};
 
 use super::report::Report;
 
 /// Blocks, and must not run on a runtime's thread.
-pub(super) fn check(config: &ServerConfig, report: &mut Report) {
+pub(super) fn check(config: &Config, report: &mut Report) {
     let Some(settings) = config.backups.continuous.clone() else { return };
     // The dry run has reported invalid settings.
     let Ok(backup) = Backup::open(settings, config) else { return };

@@ -14,7 +14,7 @@ use apimachinery::{
     schema::{self, builtin},
 };
 use auth::User;
-use configuration::config::ServerConfig;
+use configuration::config::Config;
 use registry::{Backing, Lister, Listers, resource::WriteContext};
 use storage::{Error, KeyValue, Range, embedded};
 
@@ -54,7 +54,7 @@ struct Scan<'a> {
 }
 
 /// Reads all objects. `source` names the store in the summary.
-pub(super) async fn check(config: &ServerConfig, backing: &Backing, source: &str) -> (Report, Survey) {
+pub(super) async fn check(config: &Config, backing: &Backing, source: &str) -> (Report, Survey) {
     let mut scan = Scan {
         backing,
         report: Report::default(),
@@ -75,7 +75,7 @@ pub(super) async fn check(config: &ServerConfig, backing: &Backing, source: &str
 }
 
 impl Scan<'_> {
-    async fn all(&mut self, config: &ServerConfig) -> Result<(), Error> {
+    async fn all(&mut self, config: &Config) -> Result<(), Error> {
         let settings = &self.backing.settings;
         apimachinery::compatibility::set_release(settings.versions.binary());
         let range = config.services.cluster_ip_ranges.first();

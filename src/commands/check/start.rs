@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use assembly::{chain::Environment, instance::Instance};
 use backup::PendingFiles;
 use configuration::{
-    config::ServerConfig,
+    config::Config,
     flags::{FLAGS, Flag, Parsed, ValueKind},
 };
 use outbound::egress::Egress;
@@ -20,7 +20,7 @@ pub(super) struct Opened {
 }
 
 /// Checks everything but the store. Returns `None` if the errors leave no way to read it.
-pub(super) async fn check(config: &ServerConfig, flags: &Parsed, report: &mut Report) -> Option<Opened> {
+pub(super) async fn check(config: &Config, flags: &Parsed, report: &mut Report) -> Option<Opened> {
     let (errors, opened) = dry_run(config).await;
     for error in errors {
         if !is_known(flags, report, &error) {
@@ -42,7 +42,7 @@ pub(super) async fn check(config: &ServerConfig, flags: &Parsed, report: &mut Re
 }
 
 /// Returns the errors of a start, and what it has opened if it got to its end.
-pub(super) async fn dry_run(config: &ServerConfig) -> (Vec<String>, Option<Opened>) {
+pub(super) async fn dry_run(config: &Config) -> (Vec<String>, Option<Opened>) {
     let environment = Environment { dry_run: Some(Mutex::default()), ..Environment::default() };
     let ended = Instance::dry_run(config, &environment).await;
     let errors = environment.dry_run.unwrap_or_default().into_inner().unwrap_or_else(PoisonError::into_inner);

@@ -10,7 +10,7 @@ use std::{
 use anyhow::{Context as _, Result};
 use apimachinery::meta::GroupResource;
 use assembly::chain::{self, stores};
-use configuration::config::ServerConfig;
+use configuration::config::Config;
 use registry::{Backing, Placement};
 use storage::{
     Store,
@@ -40,7 +40,7 @@ const LOCATION_FLAGS: [&str; 6] = [
 const NOT_READ: &str = "The stored objects were not read.";
 
 /// Reads all objects of the configured store.
-pub(super) async fn check(config: &ServerConfig, opened: Option<Opened>, report: &mut Report) {
+pub(super) async fn check(config: &Config, opened: Option<Opened>, report: &mut Report) {
     report.coverage = NOT_READ.to_owned();
     if let Err(error) = snapshot(config) {
         report.error(error);
@@ -57,13 +57,13 @@ pub(super) async fn check(config: &ServerConfig, opened: Option<Opened>, report:
 }
 
 /// Verifies `--from-snapshot`, if a start would use it.
-fn snapshot(config: &ServerConfig) -> Result<()> {
+fn snapshot(config: &Config) -> Result<()> {
     let is_used = |snapshot: &&PathBuf| snapshot.is_file() && !embedded::holds_store(&config.data_dir.join("store"));
     let Some(snapshot) = config.storage.from_snapshot.as_ref().filter(is_used) else { return Ok(()) };
     embedded::verify(snapshot).with_context(|| format!("--from-snapshot: {}", snapshot.display()))
 }
 
-async fn etcd(config: &ServerConfig, opened: &Opened) -> Result<Report> {
+async fn etcd(config: &Config, opened: &Opened) -> Result<Report> {
     let mut config = config.clone();
     // Compaction is the only write that a connection makes by itself.
     config.storage.compaction_interval = Duration::ZERO;
@@ -111,7 +111,7 @@ async fn etcd(config: &ServerConfig, opened: &Opened) -> Result<Report> {
 }
 
 /// Checks the quota of each etcd cluster against the objects that it holds.
-async fn quotas(config: &ServerConfig, opened: &Opened, backing: &Backing, survey: &Survey, report: &mut Report) {
+async fn quotas(config: &Config, opened: &Opened, backing: &Backing, survey: &Survey, report: &mut Report) {
     let Some(etcd) = &config.storage.etcd else { return };
     let store_of = |resource: &GroupResource| backing.settings.placement.others.get(resource).unwrap_or(&backing.store);
     let mut clusters = vec![("etcd".to_owned(), &etcd.servers, &backing.store)];
@@ -129,7 +129,7 @@ async fn quotas(config: &ServerConfig, opened: &Opened, backing: &Backing, surve
     }
 }
 
-async fn embedded(config: &ServerConfig, opened: &Opened) -> Result<Report> {
+async fn embedded(config: &Config, opened: &Opened) -> Result<Report> {
     let dir = config.data_dir.join("store");
     let mut report = Report::default();
     if std::fs::read_dir(&dir).map_or_else(|error| error.kind() == NotFound, |mut files| files.next().is_none()) {
@@ -158,7 +158,7 @@ async fn embedded(config: &ServerConfig, opened: &Opened) -> Result<Report> {
 }
 
 /// Returns the findings, and the damaged values among them.
-async fn read_embedded(config: &ServerConfig, opened: &Opened, dir: &Path) -> Result<(Report, Vec<DamagedValue>)> {
+async fn read_embedded(config: &Config, opened: &Opened, dir: &Path) -> Result<(Report, Vec<DamagedValue>)> {
     let store = Embedded::open_read_only(dir).with_context(|| format!("cannot open the store in {}", dir.display()))?;
     store.tolerate_damage();
     let backing = backing(config, opened, store.clone(), Placement::default());
@@ -189,7 +189,7 @@ fn modified(dir: &Path) -> Vec<Option<SystemTime>> {
     files.map(|file| file.metadata().and_then(|file| file.modified()).ok()).collect()
 }
 
-fn backing(config: &ServerConfig, opened: &Opened, store: Arc<dyn Store>, placement: Placement) -> Backing {
+fn backing(config: &Config, opened: &Opened, store: Arc<dyn Store>, placement: Placement) -> Backing {
     let (root, settings) = (config.storage.prefix.as_str().into(), chain::registry_settings(config, placement));
     Backing { store, encryption: opened.encryption.clone(), root, settings }
 }

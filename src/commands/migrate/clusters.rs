@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use anyhow::{Context as _, Result, bail};
 use assembly::chain::{remotes, stores};
-use configuration::config::{self, ServerConfig};
+use configuration::config::{self, Config};
 use futures_util::future::select_all;
 use storage::{
     Exported, Store as _,
@@ -41,7 +41,7 @@ pub(super) struct Clusters {
 }
 
 impl Clusters {
-    pub(super) async fn connect(config: &ServerConfig, remote: &config::Etcd) -> Result<Clusters> {
+    pub(super) async fn connect(config: &Config, remote: &config::Etcd) -> Result<Clusters> {
         let egress = remotes::open_egress(config, &prometheus::Registry::new())?;
         let prefix = format!("{}/", config.storage.prefix);
         let mut clusters = Clusters { prefix, all: Vec::new(), routes: Vec::new() };

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use anyhow::{Result, ensure};
 use configuration::{
-    config::{self, ServerConfig},
+    config::{self, Config},
     flags::Parsed,
     record,
 };
@@ -21,7 +21,7 @@ pub(in crate::commands) struct Copies {
     pub(in crate::commands) list: Revocations,
     pub(in crate::commands) data_dir: PathBuf,
     /// The configuration that reaches etcd, if the cluster is there, or the reason that its copy could not be read.
-    etcd: Result<Option<ServerConfig>>,
+    etcd: Result<Option<Config>>,
 }
 
 impl Copies {
@@ -39,7 +39,7 @@ impl Copies {
             return Ok(Copies { list, data_dir, etcd: Ok(None) });
         }
         let mut read = || {
-            let config = ServerConfig::from_flags(&record::only(flags, &USED))?;
+            let config = Config::from_flags(&record::only(flags, &USED))?;
             list.merge(&merge_into_etcd(&config, &Revocations::default())?);
             Ok(Some(config))
         };
@@ -73,7 +73,7 @@ impl Copies {
 
 /// Merges a list into etcd's, and returns the result.
 #[cfg(feature = "etcd")]
-fn merge_into_etcd(config: &ServerConfig, list: &Revocations) -> Result<Revocations> {
+fn merge_into_etcd(config: &Config, list: &Revocations) -> Result<Revocations> {
     use std::time::Duration;
 
     use anyhow::Context as _;
@@ -102,6 +102,6 @@ fn merge_into_etcd(config: &ServerConfig, list: &Revocations) -> Result<Revocati
 }
 
 #[cfg(not(feature = "etcd"))]
-fn merge_into_etcd(_: &ServerConfig, _: &Revocations) -> Result<Revocations> {
+fn merge_into_etcd(_: &Config, _: &Revocations) -> Result<Revocations> {
     anyhow::bail!("--etcd-servers needs a build with the feature etcd")
 }

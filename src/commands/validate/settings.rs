@@ -10,7 +10,7 @@ use std::{
 use anyhow::{Result, anyhow, bail, ensure};
 use apimachinery::meta::names;
 use configuration::{
-    config::ServerConfig,
+    config::Config,
     flags::{
         FLAGS, Flag, Parsed,
         ValueKind::{Bool, Int, String as Text, StringArray, Strings},
@@ -185,7 +185,7 @@ pub(super) fn plan(flags: &Parsed) -> Result<Plan> {
 }
 
 /// Returns the configuration of the control plane.
-pub(super) fn config(flags: &Parsed) -> Result<ServerConfig> {
+pub(super) fn config(flags: &Parsed) -> Result<Config> {
     let mut arguments: Vec<_> = flags.arguments().filter(|(flag, _)| OWN.iter().all(|own| own.name != *flag)).collect();
     if let Some((flag, _)) = arguments.iter().find(|(flag, _)| !TAKEN.contains(flag)) {
         bail!("--{flag} does not apply to validate; see kube-apiserver validate --help");
@@ -197,7 +197,7 @@ pub(super) fn config(flags: &Parsed) -> Result<ServerConfig> {
     );
     arguments.extend(version.as_deref().map(|version| ("emulated-version", version)));
     arguments.extend(DEFAULTS.into_iter().filter(|(flag, _)| !flags.is_given(flag)));
-    ServerConfig::from_flags(&flags.with_arguments(arguments)).map_err(|error| anyhow!("{error}"))
+    Config::from_flags(&flags.with_arguments(arguments)).map_err(|error| anyhow!("{error}"))
 }
 
 /// Reads a version as kubectl and kubeconform write it, and returns it without the patch version.

@@ -110,7 +110,7 @@ fn schema_errors(schema: &Value, judged: Judged, rules: &Rules<'_>, at: &Path<'_
     if sound {
         errors.extend(match judged.kept {
             true => cel_rules::definition_errors(&structural::parse(props), true, &faulty, &at),
-            false => cel_rules::changed_errors(props, &rules.stored, &faulty, &at),
+            false => cel_rules::declared_errors(props, &rules.stored, &faulty, &at),
         });
     }
     errors

@@ -4,7 +4,7 @@ use std::{path::PathBuf, sync::Arc};
 
 use ::activity::ActivityLog;
 use anyhow::{Context as _, Result, ensure};
-use configuration::config::ServerConfig;
+use configuration::config::Config;
 
 use super::{Environment, assembly::Assembly, environment::writable};
 
@@ -23,7 +23,7 @@ pub(crate) struct ReportFile {
 
 impl ReportFile {
     /// Fails now if it could not be written then.
-    pub(crate) fn new(config: &ServerConfig, environment: &Environment) -> Result<Option<Self>> {
+    pub(crate) fn new(config: &Config, environment: &Environment) -> Result<Option<Self>> {
         let Some(mut path) = config.recording.activity_report.as_ref().map(std::path::absolute).transpose()? else {
             return Ok(None);
         };

@@ -12,7 +12,7 @@ use arc_swap::ArcSwap;
 use auth::Authorizer;
 use authn::oidc::Issuers;
 use authz::config::AuthorizerType;
-use configuration::config::ServerConfig;
+use configuration::config::Config;
 use generic_server::{
     flow_control::FlowControl,
     metrics::Metrics,
@@ -50,7 +50,7 @@ impl ServerTables {
 
 /// The dependencies that every phase of the startup shares.
 pub(super) struct Assembly<'a> {
-    pub(super) config: &'a ServerConfig,
+    pub(super) config: &'a Config,
     pub(super) pki: &'a Pki,
     pub(super) lifecycle: &'a Lifecycle,
     /// The address that the server will listen on.
@@ -110,7 +110,7 @@ pub(super) struct Access {
 
 impl<'a> Assembly<'a> {
     pub(super) fn new(
-        config: &'a ServerConfig,
+        config: &'a Config,
         pki: &'a Pki,
         lifecycle: &'a Lifecycle,
         environment: &'a Environment,
@@ -133,7 +133,7 @@ impl<'a> Assembly<'a> {
         apimachinery::compatibility::set_minimum(config.versions.compatible);
         environment.step(check_public_address(config))?;
         kube_core::capabilities::allow_privileged(config.allow_privileged);
-        let watch_cache = config.watch_cache.clone();
+        let watch_cache = config.storage.watch_cache.clone();
         generic_server::handlers::set_uncached(move |row| watch_cache.is_uncached(row));
         let metrics = Metrics::new();
         config.features.describe(metrics.registry());
@@ -233,7 +233,7 @@ fn listen(bind: &BindOptions) -> Result<Listener> {
 }
 
 /// Builds flow control. Priority levels share the seats of both in-flight limits.
-fn flow_control(config: &ServerConfig, metrics: &Metrics) -> Option<Arc<FlowControl>> {
+fn flow_control(config: &Config, metrics: &Metrics) -> Option<Arc<FlowControl>> {
     let requests = &config.requests;
     let total = requests.max_reads.saturating_add(requests.max_writes);
     let levels = || flowcontrol::Levels::new(total, flowcontrol::Metrics::new(metrics.registry()));
@@ -241,7 +241,7 @@ fn flow_control(config: &ServerConfig, metrics: &Metrics) -> Option<Arc<FlowCont
 }
 
 /// Builds the settings shared by all stored resources from the flags.
-pub fn registry_settings(config: &ServerConfig, placement: Placement) -> RegistrySettings {
+pub fn registry_settings(config: &Config, placement: Placement) -> RegistrySettings {
     RegistrySettings {
         event_ttl: config.storage.event_ttl,
         min_watch_timeout: config.requests.min_watch_timeout,
@@ -257,7 +257,7 @@ pub fn registry_settings(config: &ServerConfig, placement: Placement) -> Registr
 
 /// Refuses an address from the flags that the `kubernetes` Service's endpoints cannot hold. One that the server found
 /// by itself is only left out of them, so that a machine without a network can run it.
-fn check_public_address(config: &ServerConfig) -> Result<()> {
+fn check_public_address(config: &Config) -> Result<()> {
     let bound = Some(config.serving.bind.address).filter(|address| !address.is_unspecified() && !address.is_loopback());
     if config.features.enabled(Change::ValidatedPublicAddress)
         && config.services.reconciler != Reconciler::None

@@ -1,13 +1,13 @@
 //! `--backup-url` and `--backup-dir-recipient`, which a build without the feature `continuous-backup` refuses.
 
 use anyhow::Result;
-use configuration::config::ServerConfig;
+use configuration::config::Config;
 
 use super::Environment;
 
 /// Checks the destination's URL, its credentials and the recipients. A dry run also tries the destination.
 #[cfg(feature = "continuous-backup")]
-pub(crate) fn validate(config: &ServerConfig, environment: &Environment) -> Result<()> {
+pub(crate) fn validate(config: &Config, environment: &Environment) -> Result<()> {
     use anyhow::Context as _;
     let Some(settings) = config.backups.continuous.clone() else { return Ok(()) };
     let Some(backup) = environment.step(continuous_backup::Backup::open(settings, config))? else { return Ok(()) };
@@ -19,13 +19,13 @@ pub(crate) fn validate(config: &ServerConfig, environment: &Environment) -> Resu
 
 /// Refuses the flag.
 #[cfg(not(feature = "continuous-backup"))]
-pub(crate) fn validate(config: &ServerConfig, environment: &Environment) -> Result<()> {
+pub(crate) fn validate(config: &Config, environment: &Environment) -> Result<()> {
     let refusal = |_| Err(anyhow::anyhow!("--backup-url needs a build with the feature continuous-backup"));
     environment.step(config.backups.continuous.as_ref().map_or(Ok(()), refusal)).map(drop)
 }
 
 /// Returns the encryptor of scheduled backups, if they have recipients.
-pub(crate) fn schedule_encryptor(config: &ServerConfig) -> Result<Option<backup::Encryptor>> {
+pub(crate) fn schedule_encryptor(config: &Config) -> Result<Option<backup::Encryptor>> {
     match config.backups.schedule_recipients.as_slice() {
         [] => Ok(None),
         #[cfg(feature = "continuous-backup")]

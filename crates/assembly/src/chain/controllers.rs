@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 use anyhow::{Context as _, Result};
 use apimachinery::Str;
 use arc_swap::ArcSwap;
-use configuration::config::ServerConfig;
+use configuration::config::Config;
 use controllers::{
     Authorities, AuthorityFiles, ControllerOptions, PipelineSlot,
     framework::{Backlog, Framework},
@@ -18,7 +18,7 @@ use simulation::Rules;
 
 /// Builds the controller tasks and the slot they send requests through, which is filled once the pipeline is built.
 pub(super) fn controllers(
-    config: &ServerConfig,
+    config: &Config,
     pki: &Pki,
     (listers, definitions, tables): (&Listers, &Arc<Lister>, Vec<Arc<ArcSwap<ResourceTable>>>),
     token_keys: KeySource,
@@ -42,10 +42,11 @@ pub(super) fn controllers(
         metrics,
         single: config.storage.etcd.is_none(),
         identity: identity(configuration::host::name()),
-        root_ca: root_ca.borrow().clone(),
+        root_ca,
+        token_keys,
         authorities,
     };
-    let framework = Framework::new(options, Some(&token_keys), &root_ca);
+    let framework = Framework::new(options);
     backlog.get_or_init(|| framework.backlog());
     let (tasks, leadership) = framework.selected().unzip();
     let mut tasks = tasks.unwrap_or_default();
@@ -54,12 +55,12 @@ pub(super) fn controllers(
     }
     match simulated_nodes {
         0 => tasks.extend(leadership.map(|leadership| simulation::hint(&framework, &leadership))),
-        count => tasks.extend(simulation::tasks_with_rules(&framework, count, rules(config)?)),
+        count => tasks.extend(simulation::tasks(&framework, count, rules(config)?)),
     }
     Ok((tasks, pipeline_slot))
 }
 
-fn rules(config: &ServerConfig) -> Result<Rules> {
+fn rules(config: &Config) -> Result<Rules> {
     let Some(path) = &config.simulation.rules_file else {
         return Ok(Rules::default());
     };
@@ -69,7 +70,7 @@ fn rules(config: &ServerConfig) -> Result<Rules> {
 
 /// Returns the CAs for certificate signing requests: those from the flags, else the server's own if it is the client
 /// CA. A CA that cannot sign fails startup.
-fn authorities(config: &ServerConfig, pki: &Pki) -> Result<Authorities> {
+fn authorities(config: &Config, pki: &Pki) -> Result<Authorities> {
     let settings = &config.controllers;
     if !settings.selection.has("certificatesigningrequest-signing-controller") {
         return Ok(Authorities::default());

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result};
-use configuration::{config::ServerConfig, files, record::Record};
+use configuration::{config::Config, files, record::Record};
 use generic_server::server::encryption::EncryptionSetup;
 use registry::features::FeatureGate;
 use storage::encrypt::Encryption;
@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 /// Loads the encryption configuration and, if requested, reloads it until `cancel`. `server` is this server's name in
 /// metrics.
 pub(crate) async fn load(
-    config: &ServerConfig,
+    config: &Config,
     (server, registry): (&str, &prometheus::Registry),
     cancel: &CancellationToken,
 ) -> Result<Option<Arc<Encryption>>> {

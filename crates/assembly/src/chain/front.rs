@@ -6,7 +6,7 @@ use admission::RestMapper;
 use anyhow::Result;
 use authn::TokenAuthenticators;
 use authz::config::AuthorizerType;
-use configuration::config::ServerConfig;
+use configuration::config::Config;
 use generic_server::{
     Options,
     pipeline::{Authentication, Cors},
@@ -112,7 +112,7 @@ impl Assembly<'_> {
     }
 }
 
-fn options(config: &ServerConfig) -> Options {
+fn options(config: &Config) -> Options {
     let mut options = Options::default();
     let (requests, health) = (&mut options.requests, &mut options.health);
     requests.timeout = config.requests.timeout;
@@ -131,7 +131,7 @@ fn options(config: &ServerConfig) -> Options {
 
 /// Builds the configured tracer, and starts its exporter.
 fn tracing(
-    config: &ServerConfig,
+    config: &Config,
     server: &str,
     egress: &Egress,
     metrics: &prometheus::Registry,
@@ -142,7 +142,7 @@ fn tracing(
     Ok(config.tracing.as_ref().map(start).transpose()?)
 }
 
-fn cors(config: &ServerConfig) -> Result<Option<Cors>> {
+fn cors(config: &Config) -> Result<Option<Cors>> {
     let origins = &config.requests.cors_allowed_origins;
     if origins.is_empty() {
         return Ok(None);

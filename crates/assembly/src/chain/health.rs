@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use configuration::config::ServerConfig;
+use configuration::config::Config;
 use generic_server::server::{Builder, encryption::kms_checks};
 use storage::encrypt::Encryption;
 
@@ -64,7 +64,7 @@ const MAX_IN_FLIGHT: &str = "max-in-flight-filter";
 const AUTOREGISTRATION: &str = "kube-apiserver-autoregistration";
 
 /// Adds the checks of the KMS providers, and one for each upstream hook.
-pub(super) fn add(mut front: Builder, config: &ServerConfig, encryption: Option<&Arc<Encryption>>) -> Builder {
+pub(super) fn add(mut front: Builder, config: &Config, encryption: Option<&Arc<Encryption>>) -> Builder {
     let reloads = config.storage.encryption.as_ref().is_some_and(|options| options.reload);
     for (name, check) in encryption.into_iter().flat_map(|encryption| kms_checks(encryption, reloads)) {
         front = front.health_check(name, check);

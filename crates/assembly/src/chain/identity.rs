@@ -9,7 +9,7 @@ use anyhow::{Context as _, Result};
 use apimachinery::Str;
 use authn::TokenAuthenticators;
 pub(crate) use authorities::Authorities;
-use configuration::config::ServerConfig;
+use configuration::config::Config;
 use generic_server::{
     metrics::Metrics,
     pipeline::{Authentication, AuthenticationMetrics},
@@ -36,7 +36,7 @@ fn texts(list: &[String]) -> Vec<Str> {
 
 /// Builds client certificate, front proxy header and bearer token authentication.
 pub(crate) fn authentication(
-    config: &ServerConfig,
+    config: &Config,
     pki: &Pki,
     authorities: &Authorities,
     tokens: Arc<TokenAuthenticators>,
@@ -65,7 +65,7 @@ pub(crate) fn authentication(
 
 /// Loads the CAs of clients and front proxies, and reloads them until `cancel`.
 pub(crate) fn authorities(
-    config: &ServerConfig,
+    config: &Config,
     pki: &Pki,
     cancel: &CancellationToken,
     environment: &Environment,
@@ -83,7 +83,7 @@ pub(crate) fn authorities(
 }
 
 /// Returns the CAs in the data directory, whose predecessors the server withdraws from aggregated servers.
-pub(super) fn own_authorities(config: &ServerConfig, environment: &Environment) -> Option<OwnAuthorities> {
+pub(super) fn own_authorities(config: &Config, environment: &Environment) -> Option<OwnAuthorities> {
     if environment.is_dry_run() {
         return None;
     }
@@ -103,7 +103,7 @@ pub(super) fn own_authorities(config: &ServerConfig, environment: &Environment) 
 }
 
 /// Returns the host and port at which clients reach this server: from the flags, or else the listening `address`.
-pub fn external_address(config: &ServerConfig, address: SocketAddr) -> Str {
+pub fn external_address(config: &Config, address: SocketAddr) -> Str {
     let serving = &config.serving;
     if !serving.external_hostname.is_empty() {
         let (host, port) = (&serving.external_hostname, serving.external_port.unwrap_or(address.port()));
@@ -116,7 +116,7 @@ pub fn external_address(config: &ServerConfig, address: SocketAddr) -> Str {
 /// Builds the service account token settings. Generates the server's own key in the background if missing, and waits
 /// for an external signer.
 pub(crate) async fn service_accounts(
-    config: &ServerConfig,
+    config: &Config,
     pki: &Pki,
     metrics: &Metrics,
     environment: &Environment,
@@ -188,7 +188,7 @@ fn warn_of_expiration(settings: &TokenSettings, is_external: bool) {
     }
 }
 
-fn keys_of_files(config: &ServerConfig, pki: &Pki, keys: Arc<SetOnce<Keys>>, environment: &Environment) -> Result<()> {
+fn keys_of_files(config: &Config, pki: &Pki, keys: Arc<SetOnce<Keys>>, environment: &Environment) -> Result<()> {
     let given = &config.authentication.service_accounts;
     let (signing, checking) = (pki.service_account_signing_key.clone(), pki.service_account_keys.clone());
     let read_keys = move || Keys::read(signing.as_deref(), &checking);
@@ -210,7 +210,7 @@ fn keys_of_files(config: &ServerConfig, pki: &Pki, keys: Arc<SetOnce<Keys>>, env
     }
     let options = config.pki();
     tokio::task::spawn_blocking(move || {
-        let made = Pki::make_service_account_key_with(&options).map_err(anyhow::Error::from);
+        let made = Pki::make_service_account_key(&options).map_err(anyhow::Error::from);
         match made.and_then(|()| Ok(read_keys()?)) {
             Ok(made) => drop(keys.set(made)),
             Err(error) => {

@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use admission::RestMapper;
 use anyhow::{Error, Result};
-use configuration::config::ServerConfig;
+use configuration::config::Config;
 use generic_server::{
     pipeline::{Authentication, Concurrency, Impersonation, Pipeline},
     server::{Builder, GenericServer, ServerScope},
@@ -23,14 +23,14 @@ use super::{
 
 /// Builds the servers as a dry run does, and has them create the objects that every cluster starts with.
 #[boxed::future]
-pub async fn cluster(config: &ServerConfig) -> Result<Cluster> {
+pub async fn cluster(config: &Config) -> Result<Cluster> {
     let collector = Collector::default();
     if !config.admission.configs.is_empty() {
         collector.keep_managed_fields();
     }
     let environment =
         Environment { dry_run: Some(Mutex::default()), collector: Some(collector.clone()), ..Environment::default() };
-    let (pki, lifecycle) = (Pki::given_with(&config.pki()), Lifecycle::new(config.serving.shutdown.clone()));
+    let (pki, lifecycle) = (Pki::given(&config.pki()), Lifecycle::new(config.serving.shutdown.clone()));
     let assembly = Assembly::new(config, &pki, &lifecycle, &environment)?;
     let storage = assembly.storage().await?;
     // The other steps can only complain of the data directory, which is not used.

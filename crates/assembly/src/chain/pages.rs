@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use apimachinery::meta::Status;
 use arc_swap::ArcSwap;
-use configuration::config::ServerConfig;
+use configuration::config::Config;
 use generic_server::{
     async_trait,
     endpoint::Endpoint,
@@ -24,7 +24,7 @@ use super::restore_guard::ControllerManager;
 /// Adds the pages. `tables` has the rows of all servers.
 pub(super) fn add(
     mut front: Builder,
-    config: &ServerConfig,
+    config: &Config,
     embedded: Option<&Arc<Embedded>>,
     listers: &Listers,
     tables: Vec<Arc<ArcSwap<ResourceTable>>>,

@@ -5,7 +5,7 @@ use std::{net::SocketAddr, path::Path, sync::Arc};
 use anyhow::{Context as _, Result};
 use apimachinery::Str;
 use auth::User;
-use configuration::config::{ServerConfig, egress_ca_files};
+use configuration::config::Config;
 use generic_server::{pipeline::Pipeline, transport::CertificateFiles};
 use outbound::egress::{Egress, EgressMetrics, Network};
 use pki::Pki;
@@ -16,16 +16,14 @@ use super::identity::read;
 
 /// Builds the proxy selection for outbound connections, from the environment and the configuration. It must precede
 /// every client.
-pub fn open_egress(config: &ServerConfig, metrics: &prometheus::Registry) -> Result<Egress> {
+pub fn open_egress(config: &Config, metrics: &prometheus::Registry) -> Result<Egress> {
     outbound::read_environment();
     let Some(selections) = &config.egress else { return Ok(Egress::default()) };
-    let ca_files = config.egress_file.as_deref().and_then(egress_ca_files).unwrap_or_default();
-    Egress::with_ca_files(selections, &ca_files, &EgressMetrics::registered(metrics))
-        .context("--egress-selector-config-file")
+    Egress::new(selections, &EgressMetrics::registered(metrics)).context("--egress-selector-config-file")
 }
 
 /// Returns the way to Services, which on simulated nodes does not lead through their cluster IPs.
-pub(super) fn to_services(config: &ServerConfig, egress: &Egress, listers: &Listers) -> Egress {
+pub(super) fn to_services(config: &Config, egress: &Egress, listers: &Listers) -> Egress {
     if config.simulation.nodes == 0 {
         return egress.clone();
     }
@@ -40,7 +38,7 @@ pub(crate) fn open_loopback(egress: &Egress, pipeline: &Arc<Pipeline>) {
 }
 
 /// Returns the CA bundle that verifies kubelets, if any does.
-pub(crate) fn kubelet_ca<'a>(config: &'a ServerConfig, pki: &'a Pki) -> Option<&'a Path> {
+pub(crate) fn kubelet_ca<'a>(config: &'a Config, pki: &'a Pki) -> Option<&'a Path> {
     // A dry run has no path for a CA that it would generate.
     if config.kubelet.uses_client_ca && !pki::is_unset(&pki.client_ca) {
         return Some(&pki.client_ca);
@@ -50,7 +48,7 @@ pub(crate) fn kubelet_ca<'a>(config: &'a ServerConfig, pki: &'a Pki) -> Option<&
 
 /// Builds the kubelet connection settings.
 pub(crate) fn kubelets(
-    config: &ServerConfig,
+    config: &Config,
     pki: &Pki,
     egress: &Egress,
     metrics: &prometheus::Registry,
@@ -59,6 +57,7 @@ pub(crate) fn kubelets(
         identity: reloading_identity(&pki.kubelet_client)?,
         dial: egress.to(Network::Cluster).cloned(),
         authorities: kubelet_ca(config, pki).map(authorities).transpose()?,
+        ca_file: kubelet_ca(config, pki).map(Path::to_owned),
         address_types: config.kubelet.address_types.iter().map(|kind| Str::from(kind.as_str())).collect(),
         default_port: config.kubelet.port,
         streams_need_create: config.features.enabled(FeatureGate::AuthorizePodWebsocketUpgradeCreatePermission),
@@ -74,14 +73,14 @@ pub(crate) fn kubelets(
 }
 
 /// Returns the address at which other API servers reach this one, if peering is enabled.
-pub(crate) fn peer_address(config: &ServerConfig, port: u16) -> Option<SocketAddr> {
+pub(crate) fn peer_address(config: &Config, port: u16) -> Option<SocketAddr> {
     let public = || config.serving.public_address().map(|address| SocketAddr::new(address, port));
     config.peers.advertised.or_else(public).filter(|_| config.peers.meets)
 }
 
 /// Builds the options for discovering peer API servers. The embedded store is never shared with peers.
 pub(crate) fn peers<'a>(
-    config: &ServerConfig,
+    config: &Config,
     listers: &Listers,
     egress: &'a Egress,
     (name, identity, port): (&str, &'a outbound::Identity, u16),
@@ -95,6 +94,7 @@ pub(crate) fn peers<'a>(
         address: peer_address(config, port),
         leases: listers.of("coordination.k8s.io", "leases").clone(),
         authorities: config.peers.authorities.as_deref().map(authorities).transpose()?,
+        ca_file: config.peers.authorities.clone(),
         identity,
         dial: egress.to(Network::ControlPlane),
         metrics,

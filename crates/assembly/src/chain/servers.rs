@@ -10,7 +10,7 @@ use aggregator::Aggregator;
 use anyhow::{Context as _, Result};
 use apiextensions::{ApiExtensions, ExtensionsBuilder, Safeguards};
 use apimachinery::meta::ip::Cidr;
-use configuration::config::ServerConfig;
+use configuration::config::Config;
 use generic_server::{server::GenericServer, tasks::Task};
 use kube_core::{
     KubeCore,
@@ -50,9 +50,7 @@ impl Assembly<'_> {
         let Assembly { config, pki, egress, metrics, address, environment, .. } = self;
         let service_accounts = identity::service_accounts(config, pki, metrics, environment).await?;
         let kubelets = environment.step(remotes::kubelets(config, pki, egress, metrics.registry()))?;
-        let kubelet_ca = remotes::kubelet_ca(config, pki).filter(|_| kubelets.is_some());
         let keys = service_accounts.keys.clone();
-        let trust = self.authorities.trust.borrow().clone();
         let options = kube_core::CoreOptions {
             backing: &storage.backing,
             listers: &storage.listers,
@@ -64,7 +62,8 @@ impl Assembly<'_> {
             tokens: identity::bearer_tokens(self)?,
             service_accounts,
             metrics: metrics.registry(),
-            trust,
+            trust: self.authorities.trust.clone(),
+            own_authorities: identity::own_authorities(config, environment),
             kubelets: kubelets.unwrap_or_default(),
             address: identity::external_address(config, *address),
             peer_address: remotes::peer_address(config, address.port()),
@@ -72,8 +71,7 @@ impl Assembly<'_> {
             leadership: config.leadership,
             flow_control: access.flow_control.as_ref(),
         };
-        let reloads = kube_core::Reloads { trust: Some(self.authorities.trust.clone()), kubelet_ca };
-        let core = kube_core::build_with_authorities(options, reloads, identity::own_authorities(config, environment));
+        let core = kube_core::build(options);
         Ok((core.map_err(|why| anyhow::anyhow!("cannot load the kubelet client certificate or CA: {why}"))?, keys))
     }
 
@@ -101,8 +99,7 @@ impl Assembly<'_> {
             rejects_redirects: config.proxying.reject_redirects,
             peers,
         };
-        let aggregator = aggregator::build_reloading(options, config.peers.authorities.as_deref())
-            .map_err(|why| anyhow::anyhow!("--peer-ca-file: {why}"))?;
+        let aggregator = aggregator::build(options).map_err(|why| anyhow::anyhow!("--peer-ca-file: {why}"))?;
         let available = aggregator::Availability::new(aggregator.registry.cache().clone());
         metrics.registry().register(Box::new(available)).context("cannot register APIService metrics")?;
         Ok(aggregator)
@@ -122,7 +119,7 @@ impl Assembly<'_> {
 }
 
 /// Builds the settings for service address and port allocation.
-fn service_network(config: &ServerConfig, port: u16) -> allocators::NetworkSettings {
+fn service_network(config: &Config, port: u16) -> allocators::NetworkSettings {
     let address = config.serving.public_address();
     let ranges = config.services.cluster_ip_ranges.iter();
     allocators::NetworkSettings {

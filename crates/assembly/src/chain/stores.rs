@@ -8,7 +8,7 @@ mod prefix;
 use std::{fs, path::Path, sync::Arc};
 
 use anyhow::{Context as _, Result, ensure};
-use configuration::config::ServerConfig;
+use configuration::config::Config;
 pub use left_behind::LeftBehind;
 use outbound::egress::Egress;
 pub use prefix::check_prefix;
@@ -38,7 +38,7 @@ pub struct Stores {
 }
 
 /// Refuses an embedded store that a migration has not finished. Changes nothing.
-pub(crate) fn preflight(config: &ServerConfig) -> Result<()> {
+pub(crate) fn preflight(config: &Config) -> Result<()> {
     let [dir, migrating] = [EMBEDDED, MIGRATING].map(|name| config.data_dir.join(name));
     ensure!(
         config.storage.etcd.is_some() || embedded::holds_store(&dir) || !migrating.exists(),
@@ -62,7 +62,7 @@ impl Stores {
     /// Opens or connects to the stores. An embedded store that `is_disposable` never waits for the disk.
     #[cfg_attr(not(feature = "etcd"), allow(unused_variables, reason = "only etcd is dialed"))]
     #[boxed::future]
-    pub async fn open(config: &ServerConfig, egress: &Egress, is_disposable: bool) -> Result<Stores> {
+    pub async fn open(config: &Config, egress: &Egress, is_disposable: bool) -> Result<Stores> {
         preflight(config)?;
         #[cfg(feature = "etcd")]
         if let Some(remote) = &config.storage.etcd {

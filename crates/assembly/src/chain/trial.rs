@@ -5,7 +5,7 @@ use std::{net::Ipv4Addr, sync::Arc, time::Duration};
 use admission::WebhookInventory;
 use anyhow::{Context as _, Result, ensure};
 use authn::oidc::Issuers;
-use configuration::config::ServerConfig;
+use configuration::config::Config;
 use generic_server::{pipeline::Pipeline, transport::Lifecycle};
 use outbound::{Resolver, egress::Egress};
 use pki::Pki;
@@ -33,7 +33,7 @@ pub struct TrialServer {
 impl TrialServer {
     /// Starts a server with the settings of a live one, and waits for its caches.
     #[boxed::future]
-    pub async fn start(config: &ServerConfig) -> Result<Self> {
+    pub async fn start(config: &Config) -> Result<Self> {
         ensure!(config.storage.etcd.is_some(), "--etcd-servers is not set");
         let mut config = config.clone().into_read_only();
         // A chain is prepared with a port. No connection to this one is accepted, and it closes at the return.
@@ -44,7 +44,7 @@ impl TrialServer {
         config.requests.refused_until_ready = false;
         config.storage.initialization_timeout = LOAD_TIMEOUT;
 
-        let (pki, _) = Pki::inspect_with(&config.pki());
+        let (pki, _) = Pki::inspect(&config.pki());
         let (lifecycle, environment) = (Lifecycle::new(config.serving.shutdown.clone()), Environment::default());
         let chain = assemble(&config, &pki, &lifecycle, &environment).await?;
         let (webhooks, issuers) = (chain.assembly.webhooks.get().cloned(), chain.assembly.issuers.get().cloned());

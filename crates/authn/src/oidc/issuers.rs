@@ -1,6 +1,6 @@
 //! The configured identity providers, replaceable at runtime.
 
-use std::{path::Path, sync::Arc, time::Duration};
+use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use apimachinery::{Str, meta::field_error::FieldError};
 use arc_swap::ArcSwap;
@@ -61,6 +61,8 @@ pub struct IssuersOptions {
     pub metrics: OidcMetrics,
     /// The egress proxies for providers that use one.
     pub egress: Egress,
+    /// `--oidc-ca-file`, which the provider's CA bundle was read from, and whose changes it follows.
+    pub ca_file: Option<PathBuf>,
 }
 
 /// The token authenticator for all identity providers.
@@ -87,20 +89,7 @@ impl Issuers {
         config: Vec<JwtAuthenticator>,
         compiled: Authenticators,
     ) -> Result<Arc<Self>, IssuersError> {
-        Self::with_ca_file(options, config, compiled, None)
-    }
-
-    /// Like [`new`](Self::new), but follows `ca_file`, which the providers' CA bundle was read from.
-    ///
-    /// # Errors
-    /// A provider is unusable.
-    pub fn with_ca_file(
-        options: IssuersOptions,
-        config: Vec<JwtAuthenticator>,
-        compiled: Authenticators,
-        ca_file: Option<&Path>,
-    ) -> Result<Arc<Self>, IssuersError> {
-        let current = ArcSwap::from_pointee(Generation::new(&options, ca_file, config, compiled)?);
+        let current = ArcSwap::from_pointee(Generation::new(&options, config, compiled)?);
         Ok(Arc::new(Issuers { options, current }))
     }
 
@@ -132,7 +121,7 @@ impl Issuers {
     /// A provider is unusable or does not become healthy in time. The old providers stay in use.
     #[boxed::future]
     pub async fn replace(&self, config: Vec<JwtAuthenticator>, compiled: Authenticators) -> Result<(), IssuersError> {
-        let next = Generation::new(&self.options, None, config, compiled)?;
+        let next = Generation::new(&self.options, config, compiled)?;
         let well = async {
             while next.health().is_err() {
                 tokio::time::sleep(ASK_INTERVAL).await;
@@ -156,7 +145,6 @@ impl Issuers {
 impl Generation {
     fn new(
         options: &IssuersOptions,
-        ca_file: Option<&Path>,
         config: Vec<JwtAuthenticator>,
         compiled: Authenticators,
     ) -> Result<Self, IssuersError> {
@@ -166,7 +154,7 @@ impl Generation {
         for (config, expressions) in config.into_iter().zip(compiled) {
             check_issuer(&config.issuer, &options.own_issuers)?;
             let metrics = options.metrics.of(&config.issuer.url);
-            issuers.push(IssuerTokens::new(config, expressions, (options, ca_file), metrics, &cancel)?);
+            issuers.push(IssuerTokens::new(config, expressions, options, metrics, &cancel)?);
         }
         Ok(Generation { issuers, _cancel: guard })
     }

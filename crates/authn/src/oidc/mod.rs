@@ -8,7 +8,7 @@ mod mapping;
 mod metrics;
 mod provider;
 
-use std::{path::Path, sync::Arc, time::Instant};
+use std::{sync::Arc, time::Instant};
 
 use apimachinery::{
     Str, Value,
@@ -58,7 +58,7 @@ impl IssuerTokens {
     fn new(
         config: JwtAuthenticator,
         expressions: Expressions,
-        (options, ca_file): (&IssuersOptions, Option<&Path>),
+        options: &IssuersOptions,
         metrics: IssuerMetrics,
         cancel: &CancellationToken,
     ) -> Result<Self, IssuersError> {
@@ -73,7 +73,7 @@ impl IssuerTokens {
         let algorithms = options.algorithms.clone();
         let authority = issuer.certificate_authority.as_bytes();
         let trust = if authority.is_empty() { Trust::System } else { Trust::Bundle(authority) };
-        let client = ReloadingClient::new(dial, (trust, ca_file), None, &Identity::default())?;
+        let client = ReloadingClient::new(dial, (trust, options.ca_file.as_deref()), None, &Identity::default())?;
         let verification =
             Arc::new(Verification { issuer: issuer.url.clone(), audiences: issuer.audiences.clone(), algorithms });
         let provider =

@@ -12,12 +12,8 @@ use jiff::Timestamp;
 
 use super::{MANIFEST, PIECE, SNAPSHOT, SUMS, Writer, read};
 
-/// Writes a copy of a backup that has the snapshot in another file, and was `created` at another time. Blocks.
-pub fn replace_snapshot(backup: &Path, snapshot: &Path, created: Timestamp, out: &mut dyn Write) -> Result<()> {
-    replace_parts(backup, None, snapshot, created, out)
-}
-
-/// Like [`replace_snapshot`]. It also takes the `Source::manifest` of a later run with the same files.
+/// Writes a copy of a backup that has the snapshot in another file, and was `created` at another time. It also
+/// takes the `Source::manifest` of a `later` run with the same files. Blocks.
 pub fn replace_parts(
     backup: &Path,
     later: Option<&[u8]>,

@@ -71,7 +71,7 @@ static PLUGINS: [Plugin; 41] = [
 /// The enabled admission plugins and their settings.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
-pub struct AdmissionSettings {
+pub struct Admission {
     /// The plugin names, in execution order.
     pub plugins: Vec<&'static str>,
     /// The plugin settings.
@@ -80,7 +80,7 @@ pub struct AdmissionSettings {
     pub configs: Vec<(&'static str, PluginConfig)>,
 }
 
-impl AdmissionSettings {
+impl Admission {
     pub(super) fn from_flags(
         flags: &Parsed,
         authorization: &Authorization,

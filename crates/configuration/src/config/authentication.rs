@@ -22,7 +22,7 @@ const HOUR: Duration = Duration::from_secs(3600);
 /// Authentication settings.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
-pub struct AuthenticationSettings {
+pub struct Authentication {
     /// `--anonymous-auth` (off if authorization allows everything), or the configuration file's setting.
     pub anonymous: Anonymous,
     /// `--oidc-*`, or `--authentication-config`.
@@ -77,7 +77,7 @@ pub struct ServiceAccounts {
     pub jwks_uri: String,
 }
 
-impl AuthenticationSettings {
+impl Authentication {
     pub(super) fn from_flags(
         flags: &Parsed,
         authorization: &Authorization,

@@ -9,7 +9,7 @@ use settings::{
 };
 
 use super::Findings;
-use crate::flags::Parsed;
+use crate::flags::{FLAGS, Parsed};
 
 /// The enabled controllers and their settings.
 #[derive(Clone, Debug, Default)]
@@ -22,6 +22,8 @@ pub struct Controllers {
     pub authorities: Option<Authorities>,
     /// `--cluster-signing-duration`.
     pub signing_duration: Duration,
+    /// The certificates that `--cluster-signing…-cert-file` name, whose expiry is watched.
+    pub(super) signer_bundles: Vec<(&'static str, PathBuf)>,
 }
 
 /// Returns whether the server is a standalone control plane, which runs all controllers unless `--controllers`
@@ -52,7 +54,13 @@ impl Controllers {
         });
         let signing_duration = findings.duration(flags, "cluster-signing-duration");
         let authorities = authorities(flags, findings, signing_duration);
-        Controllers { selection, root_ca: findings.file(flags, "root-ca-file"), authorities, signing_duration }
+        Controllers {
+            selection,
+            root_ca: findings.file(flags, "root-ca-file"),
+            authorities,
+            signing_duration,
+            signer_bundles: signer_bundles(flags),
+        }
     }
 }
 
@@ -81,4 +89,10 @@ fn authorities(flags: &Parsed, findings: &mut Findings, duration: Duration) -> O
         Some(files) => Some(Authorities::one(files, duration)),
         None => has_each.then_some(each),
     }
+}
+
+/// Returns the certificate file of each signer, by name. That of an unset flag is empty.
+fn signer_bundles(flags: &Parsed) -> Vec<(&'static str, PathBuf)> {
+    let signers = FLAGS.iter().map(|flag| flag.name).filter(|flag| flag.starts_with("cluster-signing"));
+    signers.filter_map(|flag| Some((flag.strip_suffix("-cert-file")?, flags.text(flag).into()))).collect()
 }

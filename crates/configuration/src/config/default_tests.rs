@@ -1,6 +1,6 @@
 //! Checks that the defaults in the help are true: passing one changes nothing.
 
-use super::ServerConfig;
+use super::Config;
 use crate::flags::{self, FLAGS, Flag, ValueKind};
 
 /// Flags that make the server read those that depend on them.
@@ -27,10 +27,10 @@ const IN_WORDS: [(&str, &str, &str); 7] = [
 /// Returns the configuration without its copy of the command line.
 fn settings(context: &[&str], more: &[&str]) -> String {
     let flags = flags::parse(context.iter().chain(more).map(Into::into)).expect("valid flags");
-    let (config, _) = ServerConfig::with_errors(&flags);
+    let (config, _) = Config::with_errors(&flags);
     format!(
         "{:?}",
-        ServerConfig { shown_flags: Default::default(), record: Default::default(), warnings: Vec::new(), ..config }
+        Config { shown_flags: Default::default(), record: Default::default(), warnings: Vec::new(), ..config }
     )
 }
 

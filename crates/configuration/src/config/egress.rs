@@ -85,17 +85,6 @@ pub(super) fn selections(flags: &Parsed, findings: &mut Findings) -> Option<Sele
     }
 }
 
-/// Returns the CA file of each network for whose proxy a configuration file names one. [`Selections`] hold only their
-/// content.
-pub fn ca_files(configuration: &Path) -> Option<Vec<(Network, PathBuf)>> {
-    let config = KIND.read(&crate::files::read(configuration).ok()?).ok()?;
-    let files = config.document.get("egressSelections")?.as_array()?.iter().filter_map(|service| {
-        let path = text(service, &["connection", "transport", "tcp", "tlsConfig", "caBundle"]);
-        Some((Network::named(&name(service)).filter(|_| !path.is_empty())?, path.into()))
-    });
-    Some(files.collect())
-}
-
 fn read(content: &[u8]) -> Result<Option<Selections>, String> {
     let config = KIND.read(content).map_err(|why| format!("failed to read egress selector config: {why}"))?;
     let Some(services) = config.document.get("egressSelections").and_then(Value::as_array) else { return Ok(None) };
@@ -260,7 +249,8 @@ fn tls(tls: &Value) -> Result<ProxyTls, String> {
         path => read("caBundle").map_err(|why| format!("failed to read cert file {path}, got {why}"))?,
     };
     let server_name = Some(text(tls, &["tlsServerName"])).filter(|name| !name.is_empty()).map(str::to_owned);
-    Ok(ProxyTls { bundle, identity, server_name })
+    let ca_file = Some(text(tls, &["caBundle"])).filter(|path| !path.is_empty()).map(PathBuf::from);
+    Ok(ProxyTls { bundle, ca_file, identity, server_name })
 }
 
 #[cfg(test)]

@@ -20,27 +20,27 @@ mod manifests;
 mod metrics;
 mod network;
 mod peers;
-pub(crate) mod pki;
+mod pki;
 mod plugin_files;
 mod read_only;
 mod recording;
 mod requests;
-pub(crate) mod serving;
+mod serving;
 mod simulation;
 mod storage;
 mod watch_cache;
 
 use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
-pub use admission::AdmissionSettings;
-pub use authentication::{AuthenticationSettings, ServiceAccounts, TokenWebhook};
+pub use admission::Admission;
+pub use authentication::{Authentication, ServiceAccounts, TokenWebhook};
 pub use authorization::{Authorization, or_authorization_mode};
 pub use backup::{BackupSettings, Backups, ContinuousBackup};
 pub use cidr::Cidr;
 pub use controllers::Controllers;
 pub use custom_resources::CustomResources;
 pub use early_log::collect as collect_warnings;
-pub use egress::{Selections as EgressSelections, ca_files as egress_ca_files};
+pub use egress::Selections as EgressSelections;
 pub use generic_server::{
     logging::{LogFormat, Logging},
     options::{Audit, AuditLog, AuditWebhook, Encryption},
@@ -70,7 +70,7 @@ use crate::{flags::Parsed, record::Record};
 /// The server configuration.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
-pub struct ServerConfig {
+pub struct Config {
     /// `--data-dir`: the embedded store, certificates, keys, the admin's kubeconfig.
     pub data_dir: PathBuf,
     /// Port, TLS, connection and shutdown settings.
@@ -78,7 +78,7 @@ pub struct ServerConfig {
     /// Request limits and headers.
     pub requests: Requests,
     /// Authentication settings.
-    pub authentication: AuthenticationSettings,
+    pub authentication: Authentication,
     /// Authorization settings.
     pub authorization: Authorization,
     /// Audit policy and backends.
@@ -86,7 +86,7 @@ pub struct ServerConfig {
     /// Storage settings.
     pub storage: Storage,
     /// Enabled admission plugins.
-    pub admission: AdmissionSettings,
+    pub admission: Admission,
     /// Served API versions.
     pub apis: registry::resource::Enablement,
     /// Feature gates that were set.
@@ -125,30 +125,20 @@ pub struct ServerConfig {
     pub debug_socket: Option<PathBuf>,
     /// `--enable-logs-handler`: whether the host's logs are served under `/logs`.
     pub shows_logs: bool,
-    /// `--tls-san`: further DNS names and IP addresses for the generated serving certificate.
-    pub(crate) tls_sans: Vec<String>,
-    /// The certificates that `--cluster-signing…-cert-file` name, whose expiry is watched.
-    pub(crate) signer_bundles: Vec<(&'static str, PathBuf)>,
-    /// The file that `egress` was read from.
-    pub egress_file: Option<PathBuf>,
     /// Scheduled and continuous backups.
     pub backups: BackupSettings,
-    /// `--watch-cache` and `--watch-cache-sizes`.
-    pub watch_cache: WatchCache,
     /// What the server does about changes of CRDs.
     pub custom_resources: CustomResources,
     /// Simulated nodes.
     pub simulation: Simulation,
     /// What the server records of its clients.
     pub recording: Recording,
-    /// `--read-only`. Set it with [`ServerConfig::into_read_only`].
+    /// `--read-only`. Set it with [`Config::into_read_only`].
     pub is_read_only: bool,
     /// `--manifests-dir`.
     pub manifests_dir: Option<PathBuf>,
     /// `--idle-exit`, unless it is off.
     pub idle_exit: Option<Duration>,
-    /// `--watch-cache-check-interval`. Zero means never.
-    pub cache_check_interval: Duration,
     /// The command line, which a start saves for the subcommands.
     pub record: Record,
     /// All flags with their values, for display only.
@@ -176,7 +166,7 @@ fn shown(flags: &Parsed, recording: &Recording) -> BTreeMap<&'static str, String
     all
 }
 
-impl ServerConfig {
+impl Config {
     /// Validates the flags and builds a configuration, checking that named files can be opened.
     ///
     /// # Errors
@@ -186,7 +176,7 @@ impl ServerConfig {
         if errors.is_empty() { Ok(config) } else { Err(ConfigError(errors)) }
     }
 
-    /// Like [`ServerConfig::from_flags`], but also returns the configuration if there are errors. Its invalid parts then
+    /// Like [`Config::from_flags`], but also returns the configuration if there are errors. Its invalid parts then
     /// have defaults, so it is good only for finding further errors.
     pub fn with_errors(flags: &Parsed) -> (Self, Vec<String>) {
         let ((mut config, errors), logged) = collect_warnings(|| Self::read(flags));
@@ -213,8 +203,8 @@ impl ServerConfig {
         let versions = compatibility::versions(flags, &mut findings);
         let features = features::gates(flags, versions, &mut findings);
         let authorization = Authorization::from_flags(flags, &features, &mut findings);
-        let authentication = AuthenticationSettings::from_flags(flags, &authorization, &features, &mut findings);
-        let admission = AdmissionSettings::from_flags(flags, &authorization, &features, &mut findings);
+        let authentication = Authentication::from_flags(flags, &authorization, &features, &mut findings);
+        let admission = Admission::from_flags(flags, &authorization, &features, &mut findings);
         let logging = logging::settings(flags, &features, &mut findings);
         let peers = Peers::from_flags(flags, &features, &mut findings);
         let simulation = Simulation::from_flags(flags);
@@ -254,11 +244,7 @@ impl ServerConfig {
             profiling: flags.bool("profiling"),
             debug_socket: path(flags, "debug-socket-path"),
             shows_logs: flags.bool("enable-logs-handler"),
-            tls_sans: serving::tls_sans(flags),
-            signer_bundles: pki::signer_bundles(flags),
-            egress_file: path(flags, "egress-selector-config-file"),
             backups: BackupSettings::from_flags(flags),
-            watch_cache: WatchCache::from_flags(flags),
             custom_resources: CustomResources::from_flags(flags),
             simulation,
             shown_flags: shown(flags, &recording),
@@ -266,7 +252,6 @@ impl ServerConfig {
             is_read_only: false,
             manifests_dir: path(flags, "manifests-dir"),
             idle_exit: idle::timeout(flags),
-            cache_check_interval: findings.duration(flags, "watch-cache-check-interval"),
             record: Record::of(flags),
             without_effect: flags.without_effect().collect(),
             warnings: std::mem::take(&mut findings.warnings),

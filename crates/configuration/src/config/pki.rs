@@ -5,10 +5,9 @@ use std::path::PathBuf;
 use generic_server::transport::CertificateFiles;
 use settings::pki::{Options, Serving};
 
-use super::ServerConfig;
-use crate::flags::{FLAGS, Parsed};
+use super::Config;
 
-impl ServerConfig {
+impl Config {
     /// Returns the options for the crate `pki`.
     pub fn pki(&self) -> Options {
         let etcd = self.storage.etcd.as_ref();
@@ -33,7 +32,7 @@ impl ServerConfig {
     }
 }
 
-fn serving(config: &ServerConfig) -> Serving {
+fn serving(config: &Config) -> Serving {
     let serving = &config.serving;
     let external = Some(serving.external_hostname.clone()).filter(|name| !name.is_empty());
     Serving {
@@ -44,14 +43,14 @@ fn serving(config: &ServerConfig) -> Serving {
         cipher_suites: serving.cipher_suites.clone(),
         curves: serving.curves.clone(),
         http2: serving.http2,
-        names: external.into_iter().chain(config.tls_sans.iter().cloned()).collect(),
+        names: external.into_iter().chain(serving.sans.iter().cloned()).collect(),
         service_addresses: config.services.cluster_ip_ranges.iter().filter_map(|range| range.nth(1)).collect(),
         bind_address: serving.bind.address,
         advertise_address: serving.advertise_address,
     }
 }
 
-fn other_bundles(config: &ServerConfig) -> Vec<(&'static str, PathBuf)> {
+fn other_bundles(config: &Config) -> Vec<(&'static str, PathBuf)> {
     let by_field = [
         ("etcd-ca", config.storage.etcd.as_ref().and_then(|etcd| etcd.ca.clone())),
         ("kubelet-ca", config.kubelet.ca.clone()),
@@ -59,11 +58,5 @@ fn other_bundles(config: &ServerConfig) -> Vec<(&'static str, PathBuf)> {
     ];
     let oidc = ("oidc-ca", config.authentication.oidc_ca_file.clone().unwrap_or_default());
     let given = by_field.into_iter().filter_map(|(name, path)| Some((name, path?)));
-    given.chain(config.signer_bundles.iter().cloned()).chain([oidc]).collect()
-}
-
-/// Returns the certificate file of each signer, by name. That of an unset flag is empty.
-pub(crate) fn signer_bundles(flags: &Parsed) -> Vec<(&'static str, PathBuf)> {
-    let signers = FLAGS.iter().map(|flag| flag.name).filter(|flag| flag.starts_with("cluster-signing"));
-    signers.filter_map(|flag| Some((flag.strip_suffix("-cert-file")?, flags.text(flag).into()))).collect()
+    given.chain(config.controllers.signer_bundles.iter().cloned()).chain([oidc]).collect()
 }

@@ -2,10 +2,10 @@
 
 use settings::selection::Selection;
 
-use super::{Findings, ServerConfig};
+use super::{Config, Findings};
 use crate::{flags::Parsed, record::Record};
 
-/// The flags whose settings [`ServerConfig::into_read_only`] drops.
+/// The flags whose settings [`Config::into_read_only`] drops.
 const IGNORED: [&str; 10] = [
     "activity-report",
     "backup-dir",
@@ -45,7 +45,7 @@ impl Record {
     }
 }
 
-impl ServerConfig {
+impl Config {
     /// Turns `--read-only` on, and drops the settings that write, or that would take something from the live server.
     #[must_use]
     pub fn into_read_only(mut self) -> Self {

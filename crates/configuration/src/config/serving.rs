@@ -48,6 +48,8 @@ pub struct Serving {
     pub certificate_dir: Option<PathBuf>,
     /// `--tls-sni-cert-key`.
     pub sni: Vec<SniCertificate>,
+    /// `--tls-san`: further DNS names and IP addresses for the generated certificate.
+    pub sans: Vec<String>,
     /// `--tls-min-version=VersionTLS13`.
     pub only_tls13: bool,
     /// The supported suites in `--tls-cipher-suites`; empty means all.
@@ -76,13 +78,14 @@ impl Serving {
     }
 
     pub(super) fn from_flags(flags: &Parsed, requests: &Requests, findings: &mut Findings) -> Self {
-        check_sans(flags, findings);
+        let sans = sans(flags, findings);
         let (external_hostname, external_port) = split_port(&flags.text("external-hostname"));
         Self {
             bind: BindOptions { share_port: flags.bool("permit-port-sharing"), ..values::bind(flags, findings) },
             certificate: values::serving_certificate(flags, findings),
             certificate_dir: flags.is_given("cert-dir").then(|| flags.text("cert-dir").into()),
             sni: sni(flags, findings),
+            sans,
             only_tls13: values::only_tls13(flags, findings),
             cipher_suites: cipher_suites(flags, findings),
             curves: curves(flags, findings),
@@ -102,11 +105,7 @@ impl Serving {
 }
 
 /// Returns the valid DNS names and IP addresses of `--tls-san`.
-pub(crate) fn tls_sans(flags: &Parsed) -> Vec<String> {
-    flags.list("tls-san").iter().filter_map(|text| san(text)).collect()
-}
-
-fn check_sans(flags: &Parsed, findings: &mut Findings) {
+fn sans(flags: &Parsed, findings: &mut Findings) -> Vec<String> {
     let sans = flags.list("tls-san");
     for invalid in sans.iter().filter(|text| san(text).is_none()) {
         findings.error(format!(
@@ -117,6 +116,7 @@ fn check_sans(flags: &Parsed, findings: &mut Findings) {
     if !sans.is_empty() && !flags.text("tls-cert-file").is_empty() {
         findings.warn("--tls-san has no effect with --tls-cert-file; add the names to that certificate instead");
     }
+    sans.iter().filter_map(|text| san(text)).collect()
 }
 
 /// Normalizes a subject alternative name: an IP address, or a DNS name whose first label may be `*`.

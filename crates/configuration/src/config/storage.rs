@@ -5,7 +5,7 @@ use std::{path::PathBuf, time::Duration};
 use apimachinery::go_text::quote;
 use generic_server::transport::CertificateFiles;
 
-use super::{Encryption, Findings, values};
+use super::{Encryption, Findings, WatchCache, values};
 use crate::flags::Parsed;
 
 /// Storage settings.
@@ -41,6 +41,10 @@ pub struct Storage {
     pub history: Duration,
     /// `--from-snapshot`: the snapshot that initializes the embedded store.
     pub from_snapshot: Option<PathBuf>,
+    /// `--watch-cache` and `--watch-cache-sizes`.
+    pub watch_cache: WatchCache,
+    /// `--watch-cache-check-interval`; zero: never.
+    pub cache_check_interval: Duration,
 }
 
 /// An override of the etcd servers for one resource.
@@ -107,6 +111,8 @@ impl Storage {
         let (ca, certificate) = values::etcd_tls(flags, findings);
         Self {
             etcd: (!servers.is_empty()).then_some(Etcd { servers, ca, certificate }),
+            watch_cache: WatchCache::from_flags(flags),
+            cache_check_interval: findings.duration(flags, "watch-cache-check-interval"),
             prefix: format!("/{}", flags.text("etcd-prefix").trim_matches('/')),
             compaction_interval: values::compaction_interval(flags, findings),
             event_ttl: findings.duration(flags, "event-ttl"),

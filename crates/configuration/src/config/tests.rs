@@ -8,13 +8,13 @@ use super::*;
 use crate::flags;
 
 /// Reads flags with a data directory that does not exist. The default one may be in use by `make run`.
-fn configure(arguments: &[&str]) -> Result<ServerConfig, String> {
+fn configure(arguments: &[&str]) -> Result<Config, String> {
     configure_exactly(&[&["--data-dir=/dev/null/data"], arguments].concat())
 }
 
-fn configure_exactly(arguments: &[&str]) -> Result<ServerConfig, String> {
+fn configure_exactly(arguments: &[&str]) -> Result<Config, String> {
     let parsed = flags::parse(arguments.iter().map(OsString::from)).expect("parses");
-    ServerConfig::from_flags(&parsed).map_err(|error| error.to_string())
+    Config::from_flags(&parsed).map_err(|error| error.to_string())
 }
 
 #[test]
@@ -66,7 +66,7 @@ fn a_file_tells_plugins_what_to_do() {
 }
 
 /// Returns the authorizer types.
-fn types(config: &ServerConfig) -> Vec<AuthorizerType> {
+fn types(config: &Config) -> Vec<AuthorizerType> {
     config.authorization.authorizers.iter().map(|authorizer| authorizer.of_type).collect()
 }
 

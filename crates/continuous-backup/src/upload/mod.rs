@@ -17,7 +17,7 @@ use std::{
 use anyhow::{Context as _, Result, anyhow, ensure};
 use async_trait::async_trait;
 use backup::Source;
-use configuration::config::{ContinuousBackup, ServerConfig};
+use configuration::config::{Config, ContinuousBackup};
 use generic_server::server::PreparedServer;
 use storage::{Layer, Range, RangeResult, Store};
 use tokio::time::timeout;
@@ -51,7 +51,7 @@ pub struct Backup {
 
 impl Backup {
     /// Checks the settings and the environment, without a request: an outage must not prevent a start.
-    pub fn open(settings: ContinuousBackup, config: &ServerConfig) -> Result<Self> {
+    pub fn open(settings: ContinuousBackup, config: &Config) -> Result<Self> {
         let destination = destination::open(&settings.url).context("--backup-url")?;
         let data_dir = std::path::absolute(&config.data_dir).context("--data-dir")?;
         let is_inside = destination.directory().is_some_and(|dir| dir.starts_with(&data_dir));

@@ -83,6 +83,8 @@ pub enum Proxy {
 pub struct ProxyTls {
     /// The PEM CA bundle for the proxy's certificate; empty for the system roots.
     pub bundle: Vec<u8>,
+    /// The file that the bundle was read from. A change of it applies to new connections.
+    pub ca_file: Option<PathBuf>,
     /// This server's certificate.
     pub identity: Identity,
     /// The name in the proxy's certificate; `None` uses its host.
@@ -139,24 +141,9 @@ impl Egress {
     /// # Errors
     /// A certificate is unusable.
     pub fn new(selections: &[(Network, Option<Proxy>)], metrics: &EgressMetrics) -> Result<Self, EgressConfigError> {
-        Self::with_ca_files(selections, &[], metrics)
-    }
-
-    /// Like [`new`](Self::new), but follows the files that the CA bundles of these networks' proxies were read from. A
-    /// change applies to new connections.
-    ///
-    /// # Errors
-    /// A certificate is unusable.
-    pub fn with_ca_files(
-        selections: &[(Network, Option<Proxy>)],
-        ca_files: &[(Network, PathBuf)],
-        metrics: &EgressMetrics,
-    ) -> Result<Self, EgressConfigError> {
         let selections = selections.iter().map(|(network, proxy)| {
-            let ca_file = ca_files.iter().find(|(own, _)| own == network).map(|(_, file)| file.as_path());
             let failed = |why| EgressConfigError::Dialer { network: *network, why };
-            let dialer =
-                proxy.clone().map(|proxy| Dialer::new(proxy, ca_file, metrics.clone())).transpose().map_err(failed)?;
+            let dialer = proxy.clone().map(|proxy| Dialer::new(proxy, metrics.clone())).transpose().map_err(failed)?;
             Ok((*network, dialer.map(Dialer::dial)))
         });
         let selections = Some(selections.collect::<Result<_, EgressConfigError>>()?);
@@ -217,11 +204,11 @@ struct Dialer {
 }
 
 impl Dialer {
-    fn new(proxy: Proxy, ca_file: Option<&Path>, metrics: EgressMetrics) -> Result<Arc<Self>, ClientError> {
+    fn new(proxy: Proxy, metrics: EgressMetrics) -> Result<Arc<Self>, ClientError> {
         let tls = match &proxy {
             Proxy::ConnectTcp { address, tls: Some(tls) } => {
                 let trust = if tls.bundle.is_empty() { Trust::System } else { Trust::Bundle(&tls.bundle) };
-                let config = ReloadingTls::new((trust, ca_file), &tls.identity)?;
+                let config = ReloadingTls::new((trust, tls.ca_file.as_deref()), &tls.identity)?;
                 let host = address.rsplit_once(':').map_or(address.as_str(), |(host, _)| host);
                 let host = host.trim_start_matches('[').trim_end_matches(']');
                 let name = server_name(tls.server_name.as_deref().unwrap_or(host))?;

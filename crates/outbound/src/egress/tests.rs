@@ -179,6 +179,7 @@ async fn a_proxy_may_speak_tls_and_must_be_who_it_says() {
         address: address.clone(),
         tls: Some(ProxyTls {
             bundle: identity.certificate.clone(),
+            ca_file: None,
             identity: identity.clone(),
             server_name: server_name.map(str::to_owned),
         }),
@@ -198,11 +199,10 @@ async fn proxy_ca_follows_its_file() {
     let file = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(&file, &other.certificate).expect("written");
     let server_name = Some("proxy.example".to_owned());
-    let tls = Some(ProxyTls { bundle: other.certificate, identity: identity.clone(), server_name });
+    let ca_file = Some(file.path().to_owned());
+    let tls = Some(ProxyTls { bundle: other.certificate, ca_file, identity: identity.clone(), server_name });
     let proxy = Proxy::ConnectTcp { address, tls };
-    let metrics = EgressMetrics::registered(&prometheus::Registry::new());
-    let files = [(Network::Cluster, file.path().to_owned())];
-    let egress = Egress::with_ca_files(&[(Network::Cluster, Some(proxy))], &files, &metrics).expect("a proxy");
+    let (egress, _) = egress(proxy);
     let (dial, target) = (egress.to(Network::Cluster).expect("a proxy"), echo().await);
     assert!(dial(target.clone()).await.is_err());
     std::fs::write(&file, &identity.certificate).expect("written");
@@ -447,7 +447,12 @@ async fn unusual_names_are_verified() {
         ("node.1.escaped.invalid", "node.1", false),
     ] {
         let (address, identity) = tls_proxy(certified).await;
-        let tls = ProxyTls { bundle: identity.certificate.clone(), identity, server_name: Some(name.to_owned()) };
+        let tls = ProxyTls {
+            bundle: identity.certificate.clone(),
+            ca_file: None,
+            identity,
+            server_name: Some(name.to_owned()),
+        };
         let (egress, _) = egress(Proxy::ConnectTcp { address, tls: Some(tls) });
         let dialed = egress.to(Network::Cluster).expect("a proxy")(echo().await).await;
         assert_eq!(dialed.is_ok(), is_accepted, "{name} with a certificate for {certified}");

@@ -34,12 +34,8 @@ pub fn errors(schema: &Schema, kept: bool, faulty: &Faulty, at: &Path<'_>) -> Ve
 
 /// Like `definition_errors`, for a new schema as it is written, and as strict as upstream: rules cannot refer to a node
 /// without a `type`, and those below a keyword that the node's type has no use for are checked too.
-pub fn declared_errors(props: &Value, faulty: &Faulty, at: &Path<'_>) -> Vec<FieldError> {
-    changed_errors(props, &StoredExpressions::default(), faulty, at)
-}
-
-/// Like [`declared_errors`], for a schema that takes the place of those with the `stored` expressions.
-pub fn changed_errors(props: &Value, stored: &StoredExpressions, faulty: &Faulty, at: &Path<'_>) -> Vec<FieldError> {
+/// The schema takes the place of those with the `stored` expressions.
+pub fn declared_errors(props: &Value, stored: &StoredExpressions, faulty: &Faulty, at: &Path<'_>) -> Vec<FieldError> {
     check(&structural::parse_declared(props), props, false, Some(stored), faulty, at)
 }
 

@@ -23,7 +23,7 @@ use apimachinery::{
 pub use cel::StoredExpressions;
 use cel::{Decl, Env, Program, Type};
 pub use defaults::default_errors;
-pub use definition::{changed_errors, declared_errors, errors as definition_errors};
+pub use definition::{declared_errors, errors as definition_errors};
 pub(super) use metrics::compared;
 pub use metrics::register as register_metrics;
 pub use run::run;

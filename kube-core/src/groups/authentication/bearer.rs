@@ -43,7 +43,7 @@ impl BearerTokens {
         let mut cached: Vec<Arc<dyn TokenAuthenticator>> = Vec::new();
         if self.bootstrap {
             let secrets = SystemSecrets(Lookup::new(listers));
-            cached.push(Arc::new(BootstrapTokens::with_secrets(audiences.clone(), secrets)));
+            cached.push(Arc::new(BootstrapTokens::new(audiences.clone(), secrets)));
         }
         cached.extend(self.remote);
         if !cached.is_empty() {

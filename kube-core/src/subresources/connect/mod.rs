@@ -16,7 +16,7 @@ mod stream;
 mod target;
 mod websocket;
 
-use std::{path::Path, sync::Arc};
+use std::{path::PathBuf, sync::Arc};
 
 use apimachinery::{Str, Value, meta::status::Status};
 use generic_server::{endpoint::Endpoint, request::Request, response, response::Response};
@@ -39,6 +39,8 @@ pub struct KubeletSettings {
     pub identity: Identity,
     /// The PEM CA bundle for kubelet certificates; `None` skips verification.
     pub authorities: Option<Vec<u8>>,
+    /// The file that the bundle was read from, whose changes are followed.
+    pub ca_file: Option<PathBuf>,
     /// The dialer for kubelets and proxy targets; `None` uses the default.
     pub dial: Option<Dial>,
     /// Node address types, in order of preference.
@@ -85,20 +87,17 @@ struct Outlets {
 /// A core group subresource, as `resource/subresource`, and its handler.
 pub(crate) type Served = (&'static str, Arc<dyn Endpoint>);
 
-/// Builds the handler for each subresource. The kubelets' CA bundle follows `ca_file`, if given.
+/// Builds the handler for each subresource.
 ///
 /// # Errors
 /// A certificate is unusable.
-pub(crate) fn endpoints(
-    registries: &Registries,
-    (settings, ca_file): (&KubeletSettings, Option<&Path>),
-) -> Result<Vec<Served>, ClientError> {
+pub(crate) fn endpoints(registries: &Registries, settings: &KubeletSettings) -> Result<Vec<Served>, ClientError> {
     let lister = |plural: &str| registries.of("", plural).lister().clone();
     let trust = settings.authorities.as_deref().map_or(Trust::Anybody, Trust::Bundle);
     let dial = settings.dial.as_ref();
     let kubelets = Kubelets {
         nodes: lister("nodes"),
-        client: ReloadingClient::new(dial, (trust, ca_file), None, &settings.identity)?,
+        client: ReloadingClient::new(dial, (trust, settings.ca_file.as_deref()), None, &settings.identity)?,
         unchecked: client_through(dial, Trust::Anybody, None, Some(&settings.identity))?,
         address_types: settings.address_types.clone(),
         default_port: settings.default_port,

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, fmt};
 
 use apimachinery::{Value, meta::Status, object};
-use configuration::config::ServerConfig;
+use configuration::config::Config;
 use generic_server::pipeline::{Anonymous, client::segment};
 use http::Method;
 
@@ -86,7 +86,7 @@ impl fmt::Display for Question {
     }
 }
 
-pub(super) async fn compare(servers: &Servers, samples: &Samples<'_>, config: &ServerConfig, report: &mut Report) {
+pub(super) async fn compare(servers: &Servers, samples: &Samples<'_>, config: &Config, report: &mut Report) {
     let mut questions = questions(servers, samples, report).await;
     // Nobody is anonymous then, so it does not matter that only the Go server's AlwaysAllow would allow them.
     if config.authentication.anonymous == Anonymous::Refused {

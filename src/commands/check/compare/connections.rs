@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use apimachinery::{Value, meta::Status};
 use assembly::chain::trial::TrialServer;
-use configuration::config::ServerConfig;
+use configuration::config::Config;
 use tokio::time::sleep;
 
 use super::{
@@ -21,7 +21,7 @@ const NODES: usize = 3;
 const OF_KUBELET: &str = "Check the --kubelet-* flags and the kubelet's certificate. With an empty \
     --kubelet-certificate-authority=, it is not verified, as on the Go server.";
 
-pub(super) async fn check(servers: &Servers, ours: &TrialServer, config: &ServerConfig, report: &mut Report) {
+pub(super) async fn check(servers: &Servers, ours: &TrialServer, config: &Config, report: &mut Report) {
     if let Some(issuers) = &ours.issuers {
         let urls =
             config.authentication.identity_providers.config.jwt.iter().map(|provider| provider.issuer.url.as_str());
@@ -52,7 +52,7 @@ pub(super) async fn retried<E>(probe: impl AsyncFn() -> Result<(), E>) -> Result
 }
 
 /// Reads one byte of a running pod's log, which takes the kubelet's authentication and authorization.
-async fn kubelet(servers: &Servers, config: &ServerConfig, report: &mut Report) -> Result<(), Status> {
+async fn kubelet(servers: &Servers, config: &Config, report: &mut Report) -> Result<(), Status> {
     // Our server has no CA then, so it verifies nothing. After a real start, it would.
     let generates_ca = config.authentication.client_ca.is_none() && !config.data_dir.join("pki/ca.crt").exists();
     let mut pods = servers.list(Side::Ours, "/api/v1/pods", "fieldSelector=status.phase%3DRunning&");

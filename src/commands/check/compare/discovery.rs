@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result};
 use apimachinery::{Str, Value, object};
-use configuration::config::ServerConfig;
+use configuration::config::Config;
 use generic_server::pipeline::client::segment;
 use tokio::time::Instant;
 
@@ -48,7 +48,7 @@ fn root(api_version: &str) -> String {
 }
 
 /// Returns the resources whose objects can be compared. A group's preferred version comes first.
-pub(super) async fn compare(servers: &Servers, config: &ServerConfig, report: &mut Report) -> Result<Vec<Resource>> {
+pub(super) async fn compare(servers: &Servers, config: &Config, report: &mut Report) -> Result<Vec<Resource>> {
     let (go, ours) = servers.both(&Request::get("/apis")).await;
     let (go, ours) = (go.context("cannot read the Go server's groups")?, ours.context("cannot read our groups")?);
     let groups = [items(&go, &["groups"]), items(&ours, &["groups"])].concat();

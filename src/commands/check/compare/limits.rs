@@ -7,7 +7,7 @@ use apimachinery::{
     meta::{GvkRef, Status},
 };
 use assembly::chain::registry_settings;
-use configuration::config::ServerConfig;
+use configuration::config::Config;
 use generic_server::custom::storage_hash;
 use registry::{
     Placement,
@@ -52,7 +52,7 @@ pub(super) struct Limits {
 }
 
 impl Limits {
-    pub(super) fn of(config: &ServerConfig) -> Self {
+    pub(super) fn of(config: &Config) -> Self {
         let binary = config.versions.binary();
         Limits {
             groups: registered_in(binary).into_iter().map(|(group, _)| group).collect(),

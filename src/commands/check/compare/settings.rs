@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, Result};
 use apimachinery::Value;
-use configuration::config::ServerConfig;
+use configuration::config::Config;
 use registry::features::OLDEST;
 
 use super::{
@@ -20,7 +20,7 @@ const PLUGINS: &str = "apiserver_admission_controller_admission_duration_seconds
 const NEWER_PLUGINS: [(&str, u32); 1] = [("PodResizeValidator", 36)];
 
 /// Returns the Go server's metrics, which are empty if it did not serve them.
-pub(super) async fn compare(servers: &Servers, config: &ServerConfig, report: &mut Report) -> Result<String> {
+pub(super) async fn compare(servers: &Servers, config: &Config, report: &mut Report) -> Result<String> {
     let (go, ours) = servers.both(&Request::get("/version")).await;
     let go = go.context("cannot read the Go server's version")?;
     versions(&go, &ours?, report);
@@ -73,7 +73,7 @@ fn versions(go: &Value, ours: &Value, report: &mut Report) {
 }
 
 /// Warns only, because the Go server's flag may itself have changed since it created the ServiceCIDR.
-async fn service_ranges(servers: &Servers, config: &ServerConfig, report: &mut Report) {
+async fn service_ranges(servers: &Servers, config: &Config, report: &mut Report) {
     let request = Request::get("/apis/networking.k8s.io/v1/servicecidrs/kubernetes");
     let stored = match servers.ask(Side::Go, &request).await {
         Ok(stored) => stored,
@@ -109,7 +109,7 @@ fn gates(go: &str, ours: &str, report: &mut Report) {
     report.equal(Area::FeatureGates, equal, equal);
 }
 
-fn plugins(metrics: &str, go_minor: u32, config: &ServerConfig, report: &mut Report) {
+fn plugins(metrics: &str, go_minor: u32, config: &Config, report: &mut Report) {
     let (area, features) = (Area::AdmissionPlugins, config.features.features());
     // A plugin has a series once it has seen an operation that it handles, and each handles one of these.
     let operations = by_label(metrics, PLUGINS, "operation");

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, time::Duration};
 use anyhow::{Context as _, Result};
 use apimachinery::meta::Status;
 use assembly::chain::trial::TrialServer;
-use configuration::config::ServerConfig;
+use configuration::config::Config;
 use outbound::{KubeconfigWebhook, Webhook, WebhookHealth, egress::Network};
 
 use super::{
@@ -40,7 +40,7 @@ enum GoCalls {
 pub(super) async fn check(
     servers: &Servers,
     ours: &TrialServer,
-    config: &ServerConfig,
+    config: &Config,
     earlier: &str,
     report: &mut Report,
 ) -> Result<()> {

@@ -11,7 +11,7 @@ use authn::{
     oidc::{Issuers, IssuersOptions, OidcMetrics},
     webhook::WebhookTokens,
 };
-use configuration::config::{IdentityProviders, ServerConfig};
+use configuration::config::{Config, IdentityProviders};
 use generic_server::metrics::Metrics;
 use kube_core::groups::authentication::BearerTokens;
 use outbound::{
@@ -56,7 +56,7 @@ pub(in crate::chain) fn bearer_tokens(assembly: &Assembly<'_>) -> Result<BearerT
 }
 
 /// Builds the authenticator for `--token-auth-file`.
-fn static_tokens(config: &ServerConfig, cancel: &CancellationToken) -> Result<Option<Arc<dyn TokenAuthenticator>>> {
+fn static_tokens(config: &Config, cancel: &CancellationToken) -> Result<Option<Arc<dyn TokenAuthenticator>>> {
     let Some(path) = &config.authentication.token_file else { return Ok(None) };
     let file = path.display().to_string();
     let content = read(path)?;
@@ -79,7 +79,7 @@ fn static_tokens(config: &ServerConfig, cancel: &CancellationToken) -> Result<Op
 
 /// Builds the authenticators for identity provider tokens.
 fn issuers(
-    config: &ServerConfig,
+    config: &Config,
     providers: &IdentityProviders,
     metrics: &Metrics,
     (server, egress): (&str, &Egress),
@@ -87,6 +87,7 @@ fn issuers(
 ) -> Result<Arc<Issuers>> {
     let own = &config.authentication.service_accounts;
     let options = IssuersOptions {
+        ca_file: config.authentication.oidc_ca_file.clone(),
         algorithms: providers.algorithms.clone(),
         audiences: texts(&own.audiences).into(),
         own_issuers: texts(&own.issuers),
@@ -98,8 +99,7 @@ fn issuers(
         egress: egress.clone(),
     };
     let rules = IdentityProviders::rules(options.own_issuers.clone(), &config.features);
-    let ca_file = config.authentication.oidc_ca_file.as_deref();
-    let issuers = Issuers::with_ca_file(options, providers.config.jwt.clone(), providers.compiled.clone(), ca_file)?;
+    let issuers = Issuers::new(options, providers.config.jwt.clone(), providers.compiled.clone())?;
     if let Some((path, content)) = &providers.file {
         let controller = "authentication_config_controller";
         let metrics = ReloadMetrics::new(metrics.registry(), controller, server, content);

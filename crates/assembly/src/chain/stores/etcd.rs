@@ -4,7 +4,7 @@ use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use anyhow::{Context as _, Result};
 use apimachinery::meta::GroupResource;
-use configuration::config::{self, ServerConfig};
+use configuration::config::{self, Config};
 use outbound::egress::{Egress, Network};
 use registry::{Placement, features::FeatureGate};
 use storage::{
@@ -17,7 +17,7 @@ use super::Stores;
 /// How long startup waits for etcd to say whether it is complete. A later answer stops the server (`Store::failed`).
 const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 
-pub(super) async fn open(config: &ServerConfig, egress: &Egress, remote: &config::Etcd) -> Result<Stores> {
+pub(super) async fn open(config: &Config, egress: &Egress, remote: &config::Etcd) -> Result<Stores> {
     let storage = &config.storage;
     let main = connect(config, egress, remote, remote.servers.clone()).await.context("cannot reach etcd")?;
     tokio::select! {
@@ -48,23 +48,18 @@ pub(super) async fn open(config: &ServerConfig, egress: &Egress, remote: &config
     Ok(Stores { main, embedded: None, placement: Placement { protobuf: storage.protobuf, others }, others: distinct })
 }
 
-async fn connect(
-    config: &ServerConfig,
-    egress: &Egress,
-    remote: &config::Etcd,
-    servers: Vec<String>,
-) -> Result<Arc<Etcd>> {
+async fn connect(config: &Config, egress: &Egress, remote: &config::Etcd, servers: Vec<String>) -> Result<Arc<Etcd>> {
     let etcd = Etcd::connect(client_options(config, egress, remote, servers)?).await?;
     if config.features.enabled(FeatureGate::EtcdRangeStream) {
         etcd.enable_range_stream();
     }
-    etcd.set_cache_check_interval(config.cache_check_interval);
+    etcd.set_cache_check_interval(config.storage.cache_check_interval);
     Ok(etcd)
 }
 
 /// Returns the settings for one etcd cluster.
 pub fn client_options(
-    config: &ServerConfig,
+    config: &Config,
     egress: &Egress,
     remote: &config::Etcd,
     servers: Vec<String>,

@@ -16,7 +16,7 @@ use apimachinery::{
     codec::json,
     meta::{TimeForm, Timestamp},
 };
-use configuration::{config::ServerConfig, data_dir, record::Record};
+use configuration::{config::Config, data_dir, record::Record};
 use kube_core::groups::authentication::published_authorities;
 use pki::{DataDirLock, ROOT_KEYS};
 use registry::{Backing, Lister, Listers};
@@ -34,7 +34,7 @@ const QUIET_WAIT: Duration = Duration::from_secs(2);
 
 /// An embedded store beside a server on etcd.
 pub struct LeftBehind<'a> {
-    config: &'a ServerConfig,
+    config: &'a Config,
     /// The data directory that has the store, or had it.
     data_dir: PathBuf,
     /// Whether the cluster is known to have moved to etcd.
@@ -43,7 +43,7 @@ pub struct LeftBehind<'a> {
 
 impl<'a> LeftBehind<'a> {
     /// Returns `None` unless the server writes to etcd, and its data directory has had an embedded store.
-    pub fn find(config: &'a ServerConfig) -> Option<Self> {
+    pub fn find(config: &'a Config) -> Option<Self> {
         if config.storage.etcd.is_none() || config.is_read_only {
             return None;
         }
@@ -163,7 +163,7 @@ impl<'a> LeftBehind<'a> {
 }
 
 /// Returns the default data directory, if its server had the `--cert-dir` that `--etcd-servers` has put in its place.
-fn former_data_dir(config: &ServerConfig) -> Option<PathBuf> {
+fn former_data_dir(config: &Config) -> Option<PathBuf> {
     let last = Record::load(&data_dir::default()).ok()??;
     let flags = last.parsed();
     let certificates = last.resolve(Path::new(&flags.text("cert-dir"))).canonicalize().ok()?;
