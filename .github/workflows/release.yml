@@ -34,9 +34,25 @@ jobs:
           if-no-files-found: error
           retention-days: 7
 
+  dist-check:
+    needs: packages
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - run: .ci/prepare-runner
+      - uses: actions/download-artifact@v7
+        with:
+          name: packages
+          path: target/dist
+      # It installs the packages, which needs root.
+      - run: sudo env "PATH=$PATH" "HOME=$HOME" make dist-check
+
   # Only this job and `attach` may write, and they run no code of the build or its dependencies.
   draft:
-    needs: [ci, advisories, packages]
+    needs: [ci, advisories, dist-check]
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     permissions:
