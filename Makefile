@@ -112,12 +112,11 @@ endif
 coverage: deps
 	tools/coverage
 
-# Fails if a public Rust item of the last release, documented or hidden, is gone or changed. It compiles that release, so
-# it is a job of the CI workflow, and no part of `make ci`.
-LAST_RELEASE = 745fb121
+# Prints the supported Rust names, and fails if they differ from tools/public-api.txt or leak a type. ARGS=--update writes
+# that file instead. It documents the workspace, so it is a job of the CI workflow, and no part of `make ci`.
 public-api:
 	python3 -B -m unittest discover integration-tests/public-api
-	tools/public-api $(LAST_RELEASE)
+	names=$$(tools/public-api) && echo "$$names" | $(if $(filter --update,$(ARGS)),cat >tools/public-api.txt,diff -u tools/public-api.txt -)
 
 # Runs each fuzzer for a minute, two at a time (needs a C++ compiler, but not nightly).
 fuzz:

@@ -5,7 +5,7 @@
 .PHONY: compare agreement crd-releases bench-crd-changes simulation simulation-short ownership ownership-short interop
 .PHONY: status-page bench-status recordings bench-bounds bench-serial bench-cluster bench-patches bench-proxy
 .PHONY: trial trial-short bench-neighbors safeguards safeguards-short
-.PHONY: flag-changes keys swap swap-short harnesses-short
+.PHONY: flag-changes keys swap swap-short harnesses-short programs
 .PHONY: bench-scale bench-standalone bench-simulation bench-validate bench-versions instructions allocations metrics
 
 CHAOS = PYTHONPATH=integration-tests python3 -B
@@ -17,7 +17,7 @@ BUILD_BENCH = tools/tuned cargo build --release -p kube-apiserver -p bench --bin
 harnesses-short:
 	@$(MAKE) --no-print-directory --keep-going --jobs=3 --output-sync \
 		recordings differential-short lifecycle-short chaos-short aggregation-short simulation-short ownership-short \
-		trial-short survival-short safeguards-short metrics swap-short
+		trial-short survival-short safeguards-short metrics swap-short programs
 
 # Installs each result of `make dist` outside the checkout, and runs the README's tour on it. Needs root and Debian.
 dist-check: deps
@@ -41,6 +41,11 @@ python: deps
 # Runs a kube-rs controller against a control plane in its own process.
 operator:
 	cargo test --workspace --test controller
+
+# Compiles the samples and the manual's Rust programs as outside crates, and those of the last release too.
+LAST_RELEASE = fcb2b430
+programs:
+	python3 -B integration-tests/public-api/programs.py $(LAST_RELEASE)
 
 # Builds programs outside the checkout that use the libraries by a git URL (docs/guides/library.md). USERS selects some of
 # those in integration-tests/outside-crate.

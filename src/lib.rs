@@ -1,7 +1,6 @@
 //! kube-apiserver as a library: [`ControlPlane`] starts the whole server inside a test, and [`main`] is the binary.
 //!
-//! These two, the rest of [`control_plane`] and [`VERSION`] are the supported surface. The hidden modules are public for
-//! the repository's own tests. What a release had keeps working, but may be deprecated.
+//! These two, the rest of [`control_plane`] and [`VERSION`] are the supported surface.
 //!
 //! | Cargo feature | Adds | Default |
 //! |---|---|---|

@@ -42,6 +42,8 @@ jobs:
       - uses: actions/checkout@v6
         with:
           persist-credentials: false
+          # The last release's programs must still compile.
+          fetch-depth: 0
       - name: Restore the tests' programs
         uses: actions/cache/restore@v5
         with:
@@ -81,8 +83,6 @@ jobs:
       - uses: actions/checkout@v6
         with:
           persist-credentials: false
-          # The last release is an earlier commit.
-          fetch-depth: 0
       - run: rustup toolchain install --no-self-update
       - run: make public-api
 

@@ -19,9 +19,32 @@
 //! | [`endpoint`], [`request`], [`response`] | Handlers of paths and streams |
 //! | [`tasks`], [`health`] | Background work and health checks |
 //!
-//! Of the re-exported crates, `apimachinery::meta` and the items that these modules name are supported, such as
-//! `auth::Authorizer` and `registry::admission::Admission`. Everything else is public only because kube-apiserver's
-//! crates use it, and this crate's share of it is hidden here. What a release had keeps working, but may be deprecated.
+//! The rest of this crate is hidden here. Of the crates that it re-exports, only what the next two sections list is
+//! supported. Everything else is public because kube-apiserver's crates use it, and changes without notice.
+//!
+//! ## Items of other crates
+//!
+//! | For | Items |
+//! |---|---|
+//! | Objects | All of [`apimachinery::meta`]; [`apimachinery::Value`], [`apimachinery::Map`], [`apimachinery::Str`], [`apimachinery::value::Path`], [`apimachinery::value::Segment`] |
+//! | Requests | [`apimachinery::request::RequestInfo`], [`apimachinery::request::Route`], [`apimachinery::request::Verb`], [`apimachinery::request::Query`], [`apimachinery::codec::Media`], [`registry::options::WriteOptions`], [`registry::options::WriteKind`], [`registry::options::FieldValidation`], [`registry::options::DeleteOptions`], [`registry::options::Propagation`] |
+//! | Flags | [`flags::Flag`], [`flags::ValueKind`], [`flags::Parsed`], [`flags::Effect`], [`flags::PortRange`], [`flags::SniPair`] |
+//! | Authentication | [`auth::User`], [`authn::TokenAuthenticator`], [`authn::TokenOwner`], [`authn::TokenError`], [`authn::StaticTokens`], [`authn::RequestHeaderOptions`] |
+//! | Authorization | [`auth::Authorizer`], [`auth::Attributes`], [`auth::Decision`], [`auth::Verdict`], [`auth::Mode`], [`auth::UserRules`], [`auth::ResourceRule`], [`auth::NonResourceRule`] |
+//! | Admission | [`registry::admission::Admission`], [`registry::admission::Attributes`], [`registry::admission::Operation`], [`registry::admission::OperationOptions`], [`registry::admission::Steps`], [`registry::admission::WholeObjects`]; `FromCluster` of the crate `admission` |
+//! | Auditing and tracing | [`audit::Level`], [`audit::backend::Format`], [`audit::backend::Limits`], [`audit::backend::LogFile`], [`audit::backend::Mode`], [`audit::backend::Batching`], [`traces::Destination`] |
+//! | HTTPS clients | [`outbound::OutboundBody`], [`outbound::ResponseBody`] |
+//!
+//! ## Opaque handles
+//!
+//! You can name these types, pass them on, and print the errors. Their fields and methods are not supported.
+//!
+//! | For | Types |
+//! |---|---|
+//! | Storage | [`storage::Store`], [`storage::cache::Cache`], [`storage::encrypt::Encryption`], [`registry::Backing`], [`registry::Lister`], [`registry::resource::Resource`] |
+//! | Parts of a server | [`audit::Auditor`], [`audit::Recorder`], [`authn::TokenBasis`], [`authn::TokenNotes`], [`outbound::Balancer`], [`outbound::ClusterClient`], [`registry::admission::Reinvocation`], [`registry::features::Versions`], [`registry::options::AskedOptions`] |
+//! | Errors | [`authn::NoRandomNumbers`], [`authn::TokenFileError`], [`flags::FlagError`], [`outbound::CallError`], [`outbound::ClientError`], [`outbound::KubeconfigError`], [`outbound::SendError`], [`reload::LoadError`], [`storage::Error`], [`storage::encrypt::EncryptionError`], [`storage::encrypt::KmsError`], [`x509::RootsError`] |
+#![cfg_attr(feature = "etcd", doc = "| With the feature `etcd` | [`storage::etcd::EtcdOptions`] |")]
 
 mod activity;
 mod body;
