@@ -11,8 +11,7 @@ use apimachinery::{
 use futures_util::{FutureExt as _, StreamExt as _, future::join_all, stream::FuturesUnordered};
 use generic_server::tasks::{Task, TaskResult};
 use http::uri::Authority;
-use outbound::Unavailable;
-use registry::Registry;
+use registry::{Registry, Unavailable};
 use storage::cache::{CacheEntry, Everything, Followed, Object, Scope, WatchEvent};
 use tokio::time::timeout;
 

@@ -13,9 +13,9 @@ use arc_swap::{ArcSwap, ArcSwapOption};
 use generic_server::{discovery::Resources, endpoint::Endpoint, openapi::RemoteSpec};
 use http::uri::Authority;
 use outbound::{
-    Asker, Balancer, HttpsClient, Identity, Resolver, ServerCertificates, ServiceRef, Trust, Unavailable,
-    egress::Network,
+    Asker, Balancer, HttpsClient, Identity, ServerCertificates, ServiceRef, Services as _, Trust, egress::Network,
 };
+use registry::{Resolver, Unavailable};
 use tokio::sync::Notify;
 
 use crate::{
@@ -62,7 +62,7 @@ impl Backend {
         let number = |key: &str| spec.get(key).and_then(Value::as_i64).unwrap_or(0);
         let port = service.get("port").and_then(Value::as_i64).and_then(|p| u16::try_from(p).ok()).unwrap_or(443);
         let service = ServiceRef { namespace: text(service, "namespace"), name: text(service, "name"), port };
-        let certificates = all.resolver.certificates(Asker::Aggregator, service.clone());
+        let certificates = ServerCertificates::of_service(Asker::Aggregator, all.resolver.clone(), service.clone());
         let unknown = Unavailable { reason: "Unknown", message: "not checked yet".to_owned() };
         Some(Backend {
             group: text(spec, "group"),
@@ -71,7 +71,7 @@ impl Backend {
             version_priority: number("versionPriority"),
             client: client(spec, &service, all, &certificates),
             certificates,
-            balancer: all.resolver.balancer(service.clone()),
+            balancer: all.resolver.clone().balancer(service.clone()),
             recheck: Notify::new(),
             confirmed: AtomicBool::new(false),
             openapi_problems: Default::default(),

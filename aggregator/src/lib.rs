@@ -50,11 +50,11 @@ use generic_server::{
     tasks::Task,
 };
 pub use metrics::Availability;
-use outbound::{ClientError, Identity, Resolver};
+use outbound::{ClientError, Identity};
 pub use peers::PeerOptions;
 use peers::Peers;
 use registered::Registered;
-use registry::{Backing, Listers, Registries, Registry, admission::Admission, features::FeatureGate};
+use registry::{Backing, Listers, Registries, Registry, Resolver, admission::Admission, features::FeatureGate};
 pub use row::api_services;
 
 /// The inputs for building the aggregator.

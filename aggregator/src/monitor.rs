@@ -14,8 +14,7 @@ use generic_server::{
     table::ResourceTable,
     tasks::{Task, TaskContext, TaskResult},
 };
-use outbound::Unavailable;
-use registry::Registry;
+use registry::{Registry, Unavailable};
 use storage::cache::CacheEntry;
 use tokio::{
     sync::{mpsc, watch},

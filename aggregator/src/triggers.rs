@@ -3,7 +3,8 @@
 use std::{collections::HashMap, sync::Arc};
 
 use apimachinery::Str;
-use outbound::{Resolver, ServiceRef};
+use outbound::ServiceRef;
+use registry::Resolver;
 use storage::cache::{Cache, EventType, Everything, Followed, Follower, Scope, WatchEvent};
 use tokio::sync::watch;
 

@@ -8,8 +8,7 @@ use generic_server::{
     table::{ResourceTable, TableEntry},
     tasks::Task,
 };
-use outbound::Resolver;
-use registry::{Backing, Lister, Registry, admission::Admission};
+use registry::{Backing, Lister, Registry, Resolver, admission::Admission};
 
 use crate::{
     controller::{self, Acceptances, Controller, Refresh, Settle},

@@ -9,6 +9,7 @@ pub mod admission;
 pub mod allocators;
 pub mod capabilities;
 mod compatible;
+pub mod controllers;
 mod conversion;
 mod defaults;
 pub mod groups;

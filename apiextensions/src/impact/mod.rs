@@ -21,7 +21,6 @@ pub(crate) use additive::is_additive;
 pub(crate) use change::Webhooks;
 pub use change::{CrdChange, Effect, EffectKind};
 pub use difference::lost_fields;
-pub(crate) use loss::lost_on_round_trip;
 pub use pages::{StoredPages, decode_stored};
 pub use round_trip::{RoundTrip, round_trip};
 pub use summary::Impact;

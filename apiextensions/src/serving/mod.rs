@@ -29,8 +29,7 @@ use histograms::owned::Owner;
 pub use inspect::{Inspection, inspect};
 pub(crate) use inspect::{idle_lister, unserved_rows, unserved_webhook};
 pub use metrics::ConversionMetrics;
-use outbound::Resolver;
-use registry::{Backing, Lister, Registry, admission::Admission, resource::Resource};
+use registry::{Backing, Lister, Registry, Resolver, admission::Admission, resource::Resource};
 use storage::cache::Object;
 pub(crate) use tables::Tables;
 

@@ -18,8 +18,8 @@ use apimachinery::{
 use arc_swap::ArcSwapOption;
 use async_trait::async_trait;
 use generic_server::custom::CustomStrategy;
-use outbound::{Call, Resolver};
-use registry::resource::RemoteConversion;
+use outbound::Call;
+use registry::{Resolver, resource::RemoteConversion};
 
 use super::{
     conversion_response,

@@ -15,9 +15,9 @@ use generic_server::{
     server::{PluginContext, PluginSet, StartedPlugins},
     tasks::{Task, TaskContext},
 };
-use outbound::{ClusterClient, Resolver, egress::Egress};
+use outbound::{ClusterClient, egress::Egress};
 use registry::{
-    Backing, Lister, RegistrySettings,
+    Backing, Lister, RegistrySettings, Resolver,
     admission::{Admission, Attributes, Steps},
 };
 use storage::Memory;

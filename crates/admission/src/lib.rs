@@ -50,9 +50,8 @@ pub use manifest::{
     ClientFault, ManifestError, ManifestFault, Manifests, ObjectFault, PluginConfig, SUFFIX as STATIC_SUFFIX,
 };
 pub use matching::REVIEWS;
-use outbound::Resolver;
 use policy::metrics::Metrics;
-use registry::{Lister, Listers, admission::Admission};
+use registry::{Lister, Listers, Resolver, admission::Admission};
 pub use rest_mapper::RestMapper;
 use source::{Hook, PolicySource};
 pub use webhook::{WebhookInventory, WebhookState};

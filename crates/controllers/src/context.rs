@@ -6,9 +6,8 @@ use apimachinery::{
     Str,
     meta::{GrRef, status::Status},
 };
-use kube_core::service_accounts::KeySource;
+use kube_core::{controllers::authorities::Authorities, service_accounts::KeySource};
 use registry::{Lister, Listers, features::Features};
-use settings::authorities::Authorities;
 use tokio::sync::watch;
 
 use crate::{

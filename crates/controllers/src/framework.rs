@@ -4,12 +4,7 @@ use std::sync::{Arc, Weak};
 
 use apimachinery::Str;
 use generic_server::tasks::Task;
-use kube_core::service_accounts::KeySource;
-use settings::{
-    controllers::{CONTROLLERS, Controller},
-    selection::Selection,
-};
-use tokio::sync::watch;
+use kube_core::controllers::{CONTROLLERS, selection::Selection};
 
 pub use crate::{
     client::{Client, Deletion, segment},

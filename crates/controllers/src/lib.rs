@@ -52,8 +52,3 @@ mod workqueue;
 pub use client::PipelineSlot;
 pub use kube_core::LOST_OWNER;
 pub use options::ControllerOptions;
-pub use settings::{
-    authorities::{Authorities, AuthorityError, AuthorityFiles},
-    controllers::names,
-    selection::{Selection, UnknownController},
-};

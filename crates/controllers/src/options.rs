@@ -5,9 +5,11 @@ use std::sync::Arc;
 use apimachinery::Str;
 use arc_swap::ArcSwap;
 use generic_server::table::ResourceTable;
-use kube_core::service_accounts::KeySource;
+use kube_core::{
+    controllers::{authorities::Authorities, selection::Selection},
+    service_accounts::KeySource,
+};
 use registry::{Lister, Listers};
-use settings::{authorities::Authorities, selection::Selection};
 use tokio::sync::watch;
 
 use crate::client::PipelineSlot;

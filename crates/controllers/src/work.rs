@@ -2,7 +2,7 @@
 
 use std::{future::Future, pin::Pin, sync::Arc};
 
-use settings::controllers::Controller;
+use kube_core::controllers::Controller;
 
 use crate::{
     attributes_class_protection, bootstrap_tokens, certificates, context::ControllerContext, disruption, endpoints,
@@ -56,7 +56,7 @@ pub(crate) fn entry_point(id: Controller) -> fn(Arc<ControllerContext>, Ready) -
 
 #[cfg(test)]
 mod tests {
-    use settings::controllers::CONTROLLERS;
+    use kube_core::controllers::CONTROLLERS;
 
     /// The compiler cannot check this, because `Controller` may grow.
     #[test]

@@ -1,8 +1,8 @@
 //! Outbound requests to aggregated API servers, webhooks, kubelets, pods and services.
 //!
 //! `client` builds HTTPS clients on one `connector`, which reaches servers directly, through a `forward_proxy` (from
-//! the `environment` or a kubeconfig) or through configured `egress` proxies; `grpc` dials for gRPC clients. `resolve`
-//! finds services, and `balancer` chooses among their endpoints. `spares` finishes abandoned dials, and `small_frames`
+//! the `environment` or a kubeconfig) or through configured `egress` proxies; `grpc` dials for gRPC clients. `service`
+//! asks the caller for Services, and `balancer` chooses among their endpoints. `spares` finishes abandoned dials, and `small_frames`
 //! bounds the memory of unread HTTP/2 responses.
 //! `webhook` sends a document and reads the response, with a deadline, a size limit and upstream's
 //! error messages (`failure`); `get` fetches a document. `kubeconfig_webhook` is a webhook configured by a `kubeconfig`
@@ -50,7 +50,6 @@ mod loopback;
 mod metrics;
 mod redirect;
 mod reloading;
-mod resolve;
 mod rotation;
 mod service;
 mod small_frames;
@@ -63,7 +62,7 @@ mod webhook_users;
 
 pub use answer::{AnswerError, KnownKinds, Reply, ReviewKind, decode as decode_review, stated_kind};
 pub use backoff::Backoff;
-pub use balancer::Balancer;
+pub use balancer::{AddressSource, Balancer};
 pub use body::{OutboundBody, full};
 pub use certificates::{Asker, ServerCertificates};
 pub use client::{
@@ -80,8 +79,7 @@ pub use kubeconfig::{ContentSource, Credentials, Kubeconfig, KubeconfigError, Ku
 pub use kubeconfig_webhook::KubeconfigWebhook;
 pub use metrics::register_requests;
 pub use reloading::ReloadingClient;
-pub use resolve::{ResolveError, Resolver, Unavailable};
-pub use service::ServiceRef;
+pub use service::{ServiceRef, Services};
 pub use tls::{ClientError, Identity, Trust};
 pub use unanswered::UnansweredGuard;
 pub use webhook::{Call, Webhook, WebhookHealth, WebhookTarget};

@@ -1,10 +1,11 @@
 //! What a client needs to know about Services, wherever they are stored.
 
+use std::sync::Arc;
+
 use apimachinery::Str;
 use futures_util::future::BoxFuture;
-use tower::BoxError;
 
-use crate::egress::Egress;
+use crate::{balancer::Balancer, egress::Egress};
 
 /// A reference to a service and port.
 #[derive(Clone, Debug, PartialEq)]
@@ -25,13 +26,19 @@ impl ServiceRef {
 }
 
 /// The Services of a cluster.
-pub(crate) trait Services: Send + Sync {
+pub trait Services: Send + Sync {
     /// Returns the ways into the cluster.
     fn egress(&self) -> &Egress;
 
     /// Waits for a limited time until the Services are loaded.
-    fn loaded(&self) -> BoxFuture<'_, Result<(), BoxError>>;
+    fn loaded(&self) -> BoxFuture<'_, Result<(), String>>;
 
     /// Returns why a Service cannot be reached, if that is known without calling it.
     fn fault(&self, service: &ServiceRef) -> Option<String>;
+
+    /// Returns a balancer over a Service's addresses.
+    fn balancer(self: Arc<Self>, service: ServiceRef) -> Balancer;
+
+    /// Returns the hosts and ports that calls may dial, or `None` while the Services are not loaded.
+    fn endpoints(&self, service: &ServiceRef) -> Option<Vec<(String, u16)>>;
 }

@@ -1,16 +1,50 @@
 use std::{ffi::OsString, fs, os::unix::fs::PermissionsExt as _, path::Path};
 
-use configuration::{config::Config, flags};
 use generic_server::transport::Tls;
 use x509::pem::Pem;
 
 use super::{pass::DAY, *};
 
-fn options(folder: &Path, more: &[&str]) -> Options {
-    let data_dir = format!("--data-dir={}", folder.display());
-    let arguments = std::iter::once(data_dir.as_str()).chain(more.iter().copied());
-    let flags = flags::parse(arguments.map(OsString::from)).expect("parses");
-    Config::from_flags(&flags).expect("is valid").pki()
+/// Returns the options of a server without flags.
+fn options(folder: &Path) -> Options {
+    Options {
+        data_dir: folder.to_owned(),
+        uses_etcd: false,
+        serving: Serving {
+            certificate: None,
+            certificate_dir: None,
+            sni: Vec::new(),
+            only_tls13: false,
+            cipher_suites: Vec::new(),
+            curves: Vec::new(),
+            http2: true,
+            names: Vec::new(),
+            service_addresses: vec![ip("10.0.0.1")],
+            bind_address: ip("0.0.0.0"),
+            advertise_address: None,
+        },
+        client_ca: None,
+        client_signer: None,
+        request_header: RequestHeader::default(),
+        proxy_client: None,
+        kubelet_client: None,
+        root_ca: None,
+        service_account_signing_key: None,
+        service_account_keys: Vec::new(),
+        has_external_signer: false,
+        etcd_client: None,
+        other_bundles: Vec::new(),
+    }
+}
+
+fn serving(folder: &Path, change: impl FnOnce(&mut Serving)) -> Options {
+    let mut options = options(folder);
+    change(&mut options.serving);
+    options
+}
+
+fn ip(text: &str) -> IpAddr {
+    text.parse().expect("an address")
 }
 
 /// Returns every file under the directory, with its content.
@@ -40,7 +74,7 @@ fn alternative_names(path: &Path) -> Vec<String> {
 fn everything_is_made_once_for_the_owner_alone_and_reused() {
     let folder = tempfile::tempdir().expect("a folder");
     let data = folder.path().join("data");
-    let options = options(&data, &[]);
+    let options = options(&data);
     let pki = Pki::ensure(&options).expect("is made");
     Pki::make_service_account_key(&options).expect("is made");
     let kubeconfig =
@@ -66,7 +100,7 @@ fn everything_is_made_once_for_the_owner_alone_and_reused() {
 #[test]
 fn the_serving_certificate_has_the_names_that_clients_use() {
     let folder = tempfile::tempdir().expect("a folder");
-    let pki = Pki::ensure(&options(folder.path(), &["--advertise-address=192.0.2.7"])).expect("is made");
+    let pki = Pki::ensure(&serving(folder.path(), |it| it.advertise_address = Some(ip("192.0.2.7")))).expect("is made");
     let names = alternative_names(&pki.tls.default.certificate).join("\n");
     for name in [
         "localhost",
@@ -84,10 +118,10 @@ fn the_serving_certificate_has_the_names_that_clients_use() {
 #[test]
 fn a_certificate_that_no_longer_fits_is_made_anew_by_the_same_authority() {
     let folder = tempfile::tempdir().expect("a folder");
-    let before = Pki::ensure(&options(folder.path(), &[])).expect("is made");
+    let before = Pki::ensure(&options(folder.path())).expect("is made");
     let authority = fs::read(&before.client_ca).expect("a file");
     let serving = fs::read(&before.tls.default.certificate).expect("a file");
-    let other_network = options(folder.path(), &["--service-cluster-ip-range=10.96.0.0/16"]);
+    let other_network = serving(folder.path(), |it| it.service_addresses = vec![ip("10.96.0.1")]);
     let after = Pki::ensure(&other_network).expect("is renewed");
     assert_eq!(fs::read(&after.client_ca).expect("a file"), authority);
     assert_ne!(fs::read(&after.tls.default.certificate).expect("a file"), serving);
@@ -108,18 +142,14 @@ fn a_certificate_that_no_longer_fits_is_made_anew_by_the_same_authority() {
 #[test]
 fn flags_replace_the_pieces_that_they_name() {
     let given = tempfile::tempdir().expect("a folder");
-    let given = Pki::ensure(&options(given.path(), &[])).map(|pki| (given, pki)).expect("is made");
+    let given = Pki::ensure(&options(given.path())).map(|pki| (given, pki)).expect("is made");
     let (certificate, key) = (&given.1.tls.default.certificate, &given.1.tls.default.key);
     let folder = tempfile::tempdir().expect("a folder");
-    let pki = Pki::ensure(&options(
-        folder.path(),
-        &[
-            &format!("--tls-cert-file={}", certificate.display()),
-            &format!("--tls-private-key-file={}", key.display()),
-            &format!("--client-ca-file={}", given.1.client_ca.display()),
-            &format!("--service-account-key-file={}", key.display()),
-        ],
-    ))
+    let pki = Pki::ensure(&Options {
+        client_ca: Some(given.1.client_ca.clone()),
+        service_account_keys: vec![key.clone()],
+        ..serving(folder.path(), |it| it.certificate = Some(given.1.tls.default.clone()))
+    })
     .expect("is made");
     assert_eq!(&pki.tls.default.certificate, certificate);
     assert_eq!(pki.client_ca, given.1.client_ca);
@@ -134,22 +164,22 @@ fn flags_replace_the_pieces_that_they_name() {
 #[test]
 fn a_certificate_that_somebody_put_into_the_cert_dir_is_used_and_one_of_our_own_is_kept_there() {
     let theirs = tempfile::tempdir().expect("a folder");
-    let made = Pki::ensure(&options(theirs.path(), &[])).expect("is made");
+    let made = Pki::ensure(&options(theirs.path())).expect("is made");
     let dir = tempfile::tempdir().expect("a folder");
     // Any certificate other than our serving certificates stands in for an externally provided one.
     fs::copy(&made.proxy_client.certificate, dir.path().join("apiserver.crt")).expect("copies");
     fs::copy(&made.proxy_client.key, dir.path().join("apiserver.key")).expect("copies");
     let before = files(dir.path());
     let folder = tempfile::tempdir().expect("a folder");
-    let cert_dir = format!("--cert-dir={}", dir.path().display());
-    let pki = Pki::ensure(&options(folder.path(), &[&cert_dir])).expect("is found");
+    let with_dir = serving(folder.path(), |it| it.certificate_dir = Some(dir.path().to_owned()));
+    let pki = Pki::ensure(&with_dir).expect("is found");
     assert_eq!(pki.tls.default.certificate, dir.path().join("apiserver.crt"));
     assert!(files(dir.path()) == before);
     Tls::load(pki.tls).expect("can be served with");
 
     fs::remove_file(dir.path().join("apiserver.crt")).expect("removes");
     for _ in 0..2 {
-        let pki = Pki::ensure(&options(folder.path(), &[&cert_dir])).expect("is made");
+        let pki = Pki::ensure(&with_dir).expect("is made");
         assert_eq!(pki.tls.default.certificate, dir.path().join("apiserver.crt"));
         assert!(pki.server_ca.ends_with("ca.crt"));
     }
@@ -160,40 +190,36 @@ fn a_folder_that_cannot_be_used_is_named() {
     let folder = tempfile::tempdir().expect("a folder");
     let file = folder.path().join("file");
     fs::write(&file, "").expect("writes");
-    let error = Pki::ensure(&options(&file, &[])).expect_err("is refused").to_string();
+    let error = Pki::ensure(&options(&file)).expect_err("is refused").to_string();
     assert!(error.starts_with(&format!("{}: ", file.join("pki").display())), "{error}");
 
-    Pki::ensure(&options(folder.path(), &[])).expect("is made");
+    Pki::ensure(&options(folder.path())).expect("is made");
     fs::write(folder.path().join("pki/ca.crt"), "rubbish").expect("writes");
-    let error = Pki::ensure(&options(folder.path(), &[])).expect_err("is refused").to_string();
+    let error = Pki::ensure(&options(folder.path())).expect_err("is refused").to_string();
     assert!(error.contains("pki/ca.crt: "), "an authority is never replaced silently: {error}");
 }
 
-/// Returns a configuration for etcd with a serving certificate, token keys and these other files from `given`.
-fn on_etcd(data: &Path, given: &Pki, more: &[(&str, &PathBuf)]) -> Options {
-    let CertificateFiles { certificate, key } = &given.tls.default;
-    let usual = [("tls-cert-file", certificate), ("tls-private-key-file", key), ("service-account-key-file", key)];
-    let flags = usual.iter().chain(more).map(|(flag, path)| format!("--{flag}={}", path.display()));
-    let flags: Vec<_> = flags.chain(["--etcd-servers=http://127.0.0.1:2379".to_owned()]).collect();
-    options(data, &flags.iter().map(String::as_str).collect::<Vec<_>>())
+/// Returns the options for etcd with the serving certificate of `given`, whose key also verifies tokens.
+fn on_etcd(data: &Path, given: &Pki) -> Options {
+    let options = serving(data, |it| it.certificate = Some(given.tls.default.clone()));
+    Options { uses_etcd: true, service_account_keys: vec![given.tls.default.key.clone()], ..options }
 }
 
 #[test]
 fn only_needed_files_are_generated() {
     let folder = tempfile::tempdir().expect("a folder");
-    let given = Pki::ensure(&options(&folder.path().join("given"), &[])).expect("is made");
-    let all = [
-        ("client-ca-file", &given.client_ca),
-        ("kubelet-client-certificate", &given.kubelet_client.certificate),
-        ("kubelet-client-key", &given.kubelet_client.key),
-        ("requestheader-client-ca-file", &given.front_proxy_ca),
-        ("proxy-client-cert-file", &given.proxy_client.certificate),
-        ("proxy-client-key-file", &given.proxy_client.key),
-    ];
+    let given = Pki::ensure(&options(&folder.path().join("given"))).expect("is made");
     let data = folder.path().join("data");
-    Pki::ensure(&on_etcd(&data, &given, &all)).expect("is given");
+    let some = Options {
+        client_ca: Some(given.client_ca.clone()),
+        kubelet_client: Some(given.kubelet_client.clone()),
+        ..on_etcd(&data, &given)
+    };
+    let mut all = Options { proxy_client: Some(given.proxy_client.clone()), ..some.clone() };
+    all.request_header.client_ca = Some(given.front_proxy_ca.clone());
+    Pki::ensure(&all).expect("is given");
     assert!(!data.exists());
-    Pki::ensure(&on_etcd(&data, &given, &all[..3])).expect("is made");
+    Pki::ensure(&some).expect("is made");
     let names: Vec<_> = files(&data).into_iter().filter_map(|(path, _)| path.file_name().map(OsString::from)).collect();
     assert_eq!(names, ["front-proxy-ca.crt", "front-proxy-ca.key", "front-proxy-client.crt", "front-proxy-client.key"]);
 }
@@ -203,14 +229,14 @@ fn read_only_directory_omits_optional_files() {
     use std::io::ErrorKind::{ReadOnlyFilesystem, StorageFull};
     let folder = tempfile::tempdir().expect("a folder");
     let (used, unused) = (folder.path().join("used"), folder.path().join("unused"));
-    let given = Pki::ensure(&options(&used, &[])).expect("is made");
+    let given = Pki::ensure(&options(&used)).expect("is made");
     let after =
         |options: Options, kind| Pki::without_generated(&options, PkiError::io(&unused, &std::io::Error::from(kind)));
-    let pki = after(on_etcd(&unused, &given, &[]), ReadOnlyFilesystem).expect("suffices");
+    let pki = after(on_etcd(&unused, &given), ReadOnlyFilesystem).expect("suffices");
     assert!([&pki.client_ca, &pki.front_proxy_ca, &pki.proxy_client.certificate].iter().all(|path| is_unset(path)));
-    assert!(after(on_etcd(&unused, &given, &[]), StorageFull).is_err());
-    assert!(after(on_etcd(&used, &given, &[]), ReadOnlyFilesystem).is_err(), "its generated CA is in use");
-    assert!(after(options(&unused, &[]), ReadOnlyFilesystem).is_err(), "nothing is given");
+    assert!(after(on_etcd(&unused, &given), StorageFull).is_err());
+    assert!(after(on_etcd(&used, &given), ReadOnlyFilesystem).is_err(), "its generated CA is in use");
+    assert!(after(options(&unused), ReadOnlyFilesystem).is_err(), "nothing is given");
 }
 
 fn now() -> i64 {
@@ -260,7 +286,7 @@ fn wrong_clock_does_no_lasting_harm() {
     for wrong in [now + 7200, now + 400 * DAY, now + 3700 * DAY, now - 400 * DAY, 0] {
         for is_first_start in [false, true] {
             let dir = tempfile::tempdir().expect("a directory");
-            let options = options(dir.path(), &[]);
+            let options = options(dir.path());
             let before = start_at(&options, if is_first_start { wrong } else { now });
             let keys = ca_keys(&options);
             let during = start_at(&options, wrong);
@@ -278,7 +304,7 @@ fn wrong_clock_does_no_lasting_harm() {
 #[test]
 fn renewed_ca_keeps_old_kubeconfigs() {
     let dir = tempfile::tempdir().expect("a directory");
-    let (options, now) = (options(dir.path(), &[]), now());
+    let (options, now) = (options(dir.path()), now());
     start_at(&options, now);
     let (old, keys) = (start_at(&options, now + 3250 * DAY), ca_keys(&options));
     let renewed = start_at(&options, now + 3260 * DAY);
@@ -293,7 +319,7 @@ fn renewed_ca_keeps_old_kubeconfigs() {
 #[test]
 fn future_ca_is_made_valid() {
     let dir = tempfile::tempdir().expect("a directory");
-    let options = options(dir.path(), &[]);
+    let options = options(dir.path());
     let (key, mut params) = (rcgen::KeyPair::generate().expect("a key"), rcgen::CertificateParams::default());
     let name = rcgen::DnValue::PrintableString("other".try_into().expect("printable"));
     params.distinguished_name.push(rcgen::DnType::CommonName, name);
@@ -310,7 +336,7 @@ fn future_ca_is_made_valid() {
 #[test]
 fn half_a_ca_is_not_replaced() {
     let dir = tempfile::tempdir().expect("a directory");
-    let options = options(dir.path(), &[]);
+    let options = options(dir.path());
     let (before, keys) = (start_at(&options, now()), ca_keys(&options));
     fs::remove_file(dir.path().join("pki/ca.crt")).expect("removes");
     assert!(before.works_with(&start_at(&options, now()), now()));
@@ -329,7 +355,7 @@ fn half_a_ca_is_not_replaced() {
 #[test]
 fn running_server_renews_kubeconfig() {
     let dir = tempfile::tempdir().expect("a directory");
-    let options = options(dir.path(), &[]);
+    let options = options(dir.path());
     let mut renewal =
         Renewal::new(options.clone(), Pki::ensure(&options).expect("is made"), ([127, 0, 0, 1], 1).into());
     let path = renewal.write_kubeconfig().expect("is written").expect("there is one");
@@ -349,36 +375,33 @@ fn running_server_renews_kubeconfig() {
 }
 
 #[test]
-fn sans_follow_flags() {
+fn sans_follow_the_options() {
     let dir = tempfile::tempdir().expect("a directory");
-    let start = |flags: &[&str]| start_at(&options(dir.path(), flags), now());
+    let start = |names: &[&str]| {
+        let options = serving(dir.path(), |it| {
+            it.names = names.iter().map(ToString::to_string).collect();
+            it.service_addresses = vec![ip("10.9.0.1"), ip("fd00::1")];
+        });
+        start_at(&options, now())
+    };
     let covers = |held: &Held, host: &str| held.trusts(held, host, now());
-    let held = start(&[
-        "--tls-san=A.example,*.b.example",
-        "--tls-san=2001:db8::5",
-        "--service-cluster-ip-range=10.9.0.0/24,fd00::/112",
-    ]);
-    let published = platform::host::public_address(options(dir.path(), &[]).serving.bind_address)
-        .map(|address| address.to_string());
+    let held = start(&["a.example", "*.b.example", "2001:db8::5"]);
+    let published =
+        platform::host::public_address(options(dir.path()).serving.bind_address).map(|address| address.to_string());
     for host in
         ["a.example", "x.b.example", "2001:db8::5", "10.9.0.1", "fd00::1"].into_iter().chain(published.as_deref())
     {
         assert!(covers(&held, host), "{host}");
     }
-    for (given, host) in
-        [("192.0.2.9", "192.0.2.9"), ("192.0.2.8:443", "192.0.2.8"), ("[2001:db8::9]:443", "2001:db8::9")]
-    {
-        let held = start(&[&format!("--external-hostname={given}")]);
-        assert!(covers(&held, host) && !covers(&held, "a.example"), "{given}");
-    }
+    let held = start(&["192.0.2.9"]);
+    assert!(covers(&held, "192.0.2.9") && !covers(&held, "a.example"));
 }
 
 #[test]
 fn replicas_share_a_new_directory() {
     let dir = tempfile::tempdir().expect("a directory");
     let hosts = ["192.0.2.1", "192.0.2.2", "192.0.2.3", "192.0.2.4"];
-    let replica =
-        |host| options(dir.path(), &["--etcd-servers=http://127.0.0.1:2379", &format!("--advertise-address={host}")]);
+    let replica = |host| Options { uses_etcd: true, ..serving(dir.path(), |it| it.advertise_address = Some(ip(host))) };
     let seen = std::thread::scope(|scope| {
         let started = hosts.map(replica).map(|options| scope.spawn(move || start_at(&options, now())));
         started.map(|thread| thread.join().expect("starts"))
@@ -392,7 +415,7 @@ fn replicas_share_a_new_directory() {
 #[test]
 fn inspection_writes_nothing() {
     let dir = tempfile::tempdir().expect("a directory");
-    let options = options(&dir.path().join("data"), &[]);
+    let options = options(&dir.path().join("data"));
     let (pki, errors) = Pki::inspect(&options);
     assert!(
         errors.is_empty() && is_unset(&pki.client_ca) && is_unset(&pki.tls.default.key) && !options.data_dir.exists()
@@ -406,7 +429,7 @@ fn inspection_writes_nothing() {
 #[test]
 fn flipped_ca_is_detected() {
     let dir = tempfile::tempdir().expect("a directory");
-    Pki::ensure(&options(dir.path(), &[])).expect("is made");
+    Pki::ensure(&options(dir.path())).expect("is made");
     let ca = &ROOT_KEYS[0];
     let [key, pem] = [ca.private, ca.public].map(|name| fs::read(dir.path().join(name)).expect("a file"));
     let fingerprint = ca.private_fingerprint(&key, None);
@@ -435,7 +458,7 @@ fn unused_signature_bits_are_damage() {
 #[test]
 fn failed_renewal_keeps_the_pair() {
     let dir = tempfile::tempdir().expect("a directory");
-    let options = options(dir.path(), &[]);
+    let options = options(dir.path());
     start_at(&options, now());
     let before = files(dir.path());
     // The key can be written, and its certificate cannot.

@@ -24,12 +24,14 @@ pub mod features;
 pub mod fields;
 pub mod options;
 pub mod printer;
+mod resolver;
 pub mod resource;
 mod store;
 
 #[allow(deprecated, reason = "released")]
 pub use compat::may_be_written;
 pub use derived::Derived;
+pub use resolver::{Resolver, Unavailable};
 pub use store::*;
 
 // The handler tests share this fixture, so it refers to this crate by its external name.

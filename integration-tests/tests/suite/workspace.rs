@@ -22,10 +22,10 @@ const LAYERS: [&[&str]; 20] = [
     &["auth"],
     &["authn", "authz", "registry"],
     &["generic-server"],
-    &["admission", "settings"],
+    &["admission", "pki"],
     &["kube-core", "apiextensions", "aggregator", "samples"],
     &["controllers", "validate", "configuration"],
-    &["simulation", "activity", "run-as", "status", "manifests", "pki"],
+    &["simulation", "activity", "run-as", "status", "manifests"],
     &["backup", "revocation"],
     &["continuous-backup"],
     &["assembly"],
@@ -33,18 +33,12 @@ const LAYERS: [&[&str]; 20] = [
     &["bench", "operator-tests"],
 ];
 
-/// Crates, and what they must not need in the binary, directly or not, except through a [`FORCED`] dependency.
+/// Crates, and what they must not need in the binary, directly or not.
 const INDEPENDENT: [(&[&str], &[&str]); 4] = [
     (&["outbound", "authn", "authz"], &["storage"]),
     (&["pki"], &["configuration", "kube-core"]),
     (&["revocation", "controllers", "simulation"], &["configuration"]),
     (&["configuration", "pki", "revocation", "backup", "continuous-backup"], &["controllers", "simulation"]),
-];
-
-/// The dependencies that break those rules, and the released items that force them.
-const FORCED: [(&str, &str, &str); 2] = [
-    ("outbound", "storage", "`outbound::Resolver` is built from watch caches"),
-    ("pki", "configuration", "`Pki::ensure` and the other functions in pki's `compat` take a `Config`"),
 ];
 
 fn layer_of(name: &str) -> Option<usize> {
@@ -96,31 +90,16 @@ fn shipped_graph() -> BTreeMap<String, BTreeSet<String>> {
     graph
 }
 
-/// Returns the chains of dependencies that [`INDEPENDENT`] forbids, and that have none of the `excused` ones.
-fn forbidden_chains(graph: &BTreeMap<String, BTreeSet<String>>, excused: &[(&str, &str, &str)]) -> Vec<String> {
-    let mut graph = graph.clone();
-    for (name, on, _) in excused {
-        graph.entry((*name).to_owned()).or_default().remove(*on);
-    }
-    let mut chains = Vec::new();
-    for (names, others) in INDEPENDENT {
-        for name in names {
-            chains.extend(others.iter().filter_map(|other| path_between(&graph, name, other)));
-        }
-    }
-    chains
-}
-
 #[test]
 fn independent_crates_stay_apart() {
     let graph = shipped_graph();
     for name in INDEPENDENT.iter().flat_map(|(names, others)| names.iter().chain(*others)) {
         assert!(graph.contains_key(*name), "the binary has no crate {name}");
     }
-    assert_eq!(forbidden_chains(&graph, &FORCED), [""; 0], "these crates must stay apart");
-    for (at, (name, on, reason)) in FORCED.into_iter().enumerate() {
-        let others = [&FORCED[..at], &FORCED[at + 1..]].concat();
-        assert!(!forbidden_chains(&graph, &others).is_empty(), "{name} -> {on} needs no exception any more ({reason})");
+    for (names, others) in INDEPENDENT {
+        for (name, other) in names.iter().flat_map(|name| others.iter().map(move |other| (name, other))) {
+            assert_eq!(path_between(&graph, name, other), None, "these crates must stay apart");
+        }
     }
 }
 

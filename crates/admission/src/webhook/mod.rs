@@ -23,8 +23,7 @@ use apimachinery::{
 };
 pub use inventory::{WebhookInventory, WebhookState};
 pub(crate) use metrics::Metrics;
-use outbound::Resolver;
-use registry::{Lister, admission::Admission};
+use registry::{Lister, Resolver, admission::Admission};
 
 use crate::{
     activation::{Activation, Scene},

@@ -13,8 +13,8 @@ use arc_swap::ArcSwapOption;
 use cel::SelectorSupport;
 use generic_server::offload;
 use histograms::owned::{Owner, Owners};
-use outbound::{Resolver, WebhookUsers};
-use registry::{Derived, Lister, features::FeatureGate, resource::Resource};
+use outbound::WebhookUsers;
+use registry::{Derived, Lister, Resolver, features::FeatureGate, resource::Resource};
 use storage::cache::{Object, Snapshot};
 use tokio::sync::Mutex;
 

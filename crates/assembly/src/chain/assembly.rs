@@ -20,9 +20,11 @@ use generic_server::{
     transport::{BindOptions, Lifecycle, Listener},
 };
 use kube_core::{allocators::Reconciler, groups::rbac::Rbac, node_authorizer::NodeAuthorizer};
-use outbound::{Resolver, egress::Egress};
+use outbound::egress::Egress;
 use pki::Pki;
-use registry::{Backing, Listers, Placement, Registry, RegistrySettings, admission::Admission, features::FeatureGate};
+use registry::{
+    Backing, Listers, Placement, Registry, RegistrySettings, Resolver, admission::Admission, features::FeatureGate,
+};
 use revocation::WatchPermissions;
 use storage::cache::Cache;
 

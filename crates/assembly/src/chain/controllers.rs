@@ -7,11 +7,14 @@ use apimachinery::Str;
 use arc_swap::ArcSwap;
 use configuration::config::Config;
 use controllers::{
-    Authorities, AuthorityFiles, ControllerOptions, PipelineSlot,
+    ControllerOptions, PipelineSlot,
     framework::{Backlog, Framework},
 };
 use generic_server::{table::ResourceTable, tasks::Task};
-use kube_core::service_accounts::KeySource;
+use kube_core::{
+    controllers::authorities::{Authorities, AuthorityFiles},
+    service_accounts::KeySource,
+};
 use pki::Pki;
 use registry::{Lister, Listers};
 use simulation::Rules;

@@ -7,7 +7,6 @@ use std::{
 };
 
 use anyhow::{Error, Result, anyhow, ensure};
-use configuration::record::Record;
 use controllers::framework::Backlog;
 use generic_server::config_files::plain_io_error;
 use rustix::fs::{Access, access};

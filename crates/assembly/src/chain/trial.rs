@@ -7,8 +7,9 @@ use anyhow::{Context as _, Result, ensure};
 use authn::oidc::Issuers;
 use configuration::config::Config;
 use generic_server::{pipeline::Pipeline, transport::Lifecycle};
-use outbound::{Resolver, egress::Egress};
+use outbound::egress::Egress;
 use pki::Pki;
+use registry::Resolver;
 
 use super::{Environment, assemble};
 

@@ -10,8 +10,8 @@ use authn::webhook;
 use authz::config::AuthorizerType;
 use generic_server::pipeline::Anonymous;
 use outbound::KubeconfigWebhook;
+use pki::RequestHeader;
 use registry::features::{FeatureGate, GateState};
-use settings::pki::RequestHeader;
 use x509::{Certificate, pem::Pem};
 
 use super::{Authorization, Findings, IdentityProviders, path, values};

@@ -2,10 +2,12 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use kube_core::simulated::MAX_NODES;
-use settings::{
-    authorities::{Authorities, AuthorityFiles},
-    selection::Selection,
+use kube_core::{
+    controllers::{
+        authorities::{Authorities, AuthorityFiles},
+        selection::Selection,
+    },
+    simulated::MAX_NODES,
 };
 
 use super::Findings;

@@ -59,7 +59,6 @@ pub use recording::Recording;
 use registry::features::{FeatureGate, GateState, Versions};
 pub use requests::Requests;
 pub use serving::Serving;
-pub use settings::pki::RequestHeader;
 pub use simulation::Simulation;
 pub use storage::{Etcd, Override, Storage};
 pub use watch_cache::WatchCache;

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use generic_server::transport::CertificateFiles;
-use settings::pki::{Options, Serving};
+use pki::{Options, Serving};
 
 use super::Config;
 
@@ -59,4 +59,30 @@ fn other_bundles(config: &Config) -> Vec<(&'static str, PathBuf)> {
     let oidc = ("oidc-ca", config.authentication.oidc_ca_file.clone().unwrap_or_default());
     let given = by_field.into_iter().filter_map(|(name, path)| Some((name, path?)));
     given.chain(config.controllers.signer_bundles.iter().cloned()).chain([oidc]).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn serving_of(flags: &[&str]) -> Serving {
+        let flags = crate::flags::parse(flags.iter().map(Into::into)).expect("they parse");
+        Config::from_flags(&flags).expect("they are valid").pki().serving
+    }
+
+    #[test]
+    fn the_certificates_names_follow_the_flags() {
+        let ranges = "--service-cluster-ip-range=10.9.0.0/24,fd00::/112";
+        let serving = serving_of(&["--tls-san=A.example,*.b.example", "--tls-san=2001:db8::5", ranges]);
+        assert_eq!(serving.names, ["a.example", "*.b.example", "2001:db8::5"]);
+        assert_eq!(
+            serving.service_addresses.iter().map(ToString::to_string).collect::<Vec<_>>(),
+            ["10.9.0.1", "fd00::1"]
+        );
+        for (given, host) in
+            [("192.0.2.9", "192.0.2.9"), ("192.0.2.8:443", "192.0.2.8"), ("[2001:db8::9]:443", "2001:db8::9")]
+        {
+            assert_eq!(serving_of(&[&format!("--external-hostname={given}")]).names, [host]);
+        }
+    }
 }

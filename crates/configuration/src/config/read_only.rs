@@ -1,6 +1,6 @@
 //! Configuration of `--read-only`, which takes the flags of a live server and must not disturb it.
 
-use settings::selection::Selection;
+use kube_core::controllers::selection::Selection;
 
 use super::{Config, Findings};
 use crate::{flags::Parsed, record::Record};

@@ -455,7 +455,7 @@ fn every_flag_that_is_read_is_in_the_table_with_the_kind_that_is_read() {
 #[test]
 fn controllers_run_that_are_asked_for_and_help_names_all() {
     let runs = |arguments: &[&str], name: &str| configure(arguments).expect("is valid").controllers.selection.has(name);
-    for name in settings::controllers::names() {
+    for name in kube_core::controllers::names() {
         assert!(flags::help().contains(name), "{name}");
         assert_eq!(runs(&[], name), runs(&["--controllers=*"], name), "{name}");
         for without in

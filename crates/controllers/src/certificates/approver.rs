@@ -7,7 +7,7 @@ use apimachinery::{
     meta::{Meta, status::Status},
     object,
 };
-use settings::authorities::KUBELET_CLIENT;
+use kube_core::controllers::authorities::KUBELET_CLIENT;
 
 use super::{REQUESTS, add_condition, has_certificate, has_condition, kubelet, parsed, signer_of, usages};
 use crate::{

@@ -7,7 +7,7 @@ use apimachinery::{
     meta::{Timestamp, status::Status},
 };
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use settings::authorities::{API_SERVER_CLIENT, AuthorityFiles, KUBELET_CLIENT, KUBELET_SERVING};
+use kube_core::controllers::authorities::{API_SERVER_CLIENT, AuthorityFiles, KUBELET_CLIENT, KUBELET_SERVING};
 use x509::{CertificateRequest, Issuer, Terms};
 
 use super::{REQUESTS, add_condition, has_certificate, has_condition, kubelet, parsed, signer_of, usages};
@@ -247,6 +247,6 @@ mod tests {
         check(API_SERVER_CLIENT, request("dev", "jane", dns()), &client, "");
         check(API_SERVER_CLIENT, node(Vec::new()), &serving, "invalid usage for client certificate: server auth");
         check(API_SERVER_CLIENT, node(Vec::new()), &[], "missing required usage for client certificate: client auth");
-        check(settings::authorities::LEGACY, request("dev", "jane", Vec::new()), &["any"], "");
+        check(kube_core::controllers::authorities::LEGACY, request("dev", "jane", Vec::new()), &["any"], "");
     }
 }

@@ -25,7 +25,7 @@ pub struct Balancer {
 }
 
 /// Where a balancer's addresses come from.
-pub(crate) trait AddressSource: Send + Sync {
+pub trait AddressSource: Send + Sync {
     /// Returns numbers that change with the addresses, or none if those must be read each time.
     fn serials(&self) -> Vec<u64>;
 
@@ -60,7 +60,8 @@ pub(crate) struct Pending {
 }
 
 impl Balancer {
-    pub(crate) fn of(service: String, source: impl AddressSource + 'static) -> Self {
+    /// Creates the balancer of the Service with this namespace and name.
+    pub fn of(service: String, source: impl AddressSource + 'static) -> Self {
         Balancer { service, source: Box::new(source), state: Arc::default() }
     }
 

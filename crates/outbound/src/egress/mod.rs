@@ -8,7 +8,7 @@ mod tunnel;
 
 use std::{
     fmt, io,
-    path::{Path, PathBuf},
+    path::PathBuf,
     sync::{Arc, OnceLock},
     time::{Duration, Instant},
 };
@@ -120,7 +120,6 @@ pub enum EgressConfigError {
 }
 
 /// Finds the host and port to dial from a Service, one of its ports and its endpoint slices, or says why there is none.
-#[doc(hidden)]
 pub type ServiceRouter = Box<dyn Fn(&Value, &Value, &[Value]) -> Result<(String, u16), String> + Send + Sync>;
 
 /// The egress route for each network.
@@ -132,7 +131,7 @@ pub struct Egress {
     /// The route to this server itself, which exists only once the server is built.
     loopback: Arc<OnceLock<Loopback>>,
     /// What stands in for the service network of a simulated cluster.
-    pub(crate) router: Option<Arc<ServiceRouter>>,
+    router: Option<Arc<ServiceRouter>>,
 }
 
 impl Egress {
@@ -151,10 +150,14 @@ impl Egress {
     }
 
     /// Sends the calls to Services where `router` says, and never to a cluster IP.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_service_router(self, router: ServiceRouter) -> Self {
         Egress { router: Some(Arc::new(router)), ..self }
+    }
+
+    /// Returns what stands in for the service network of a simulated cluster.
+    pub fn router(&self) -> Option<&ServiceRouter> {
+        self.router.as_deref()
     }
 
     /// Sets the handler for calls to webhooks at the service `default/kubernetes`, in all clones. It serves a request

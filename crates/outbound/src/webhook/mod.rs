@@ -373,7 +373,7 @@ impl Webhook {
         request: &mut Request<Bytes>,
     ) -> Result<Option<&Balancer>, String> {
         let (Some(balancer), Some(services)) = (&self.balancer, services) else { return Ok(None) };
-        let (resolves_first, has_router) = (RESOLVES_FIRST.get().load(Relaxed), services.egress().router.is_some());
+        let (resolves_first, has_router) = (RESOLVES_FIRST.get().load(Relaxed), services.egress().router().is_some());
         if !resolves_first && !has_router && client.is_proxied(request.uri()) {
             // The forward proxy is chosen by the service's name, and resolves that name itself.
             return Ok(None);

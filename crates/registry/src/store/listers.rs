@@ -3,10 +3,11 @@
 use std::{collections::HashMap, sync::Arc};
 
 use apimachinery::meta::{GroupResource, GroupVersion};
-use outbound::{Resolver, egress::Egress};
+use outbound::egress::Egress;
 
 use super::{Backing, Lister, Registry};
 use crate::{
+    Resolver,
     admission::Admission,
     resource::{Enablement, Resource},
 };

@@ -1,18 +1,11 @@
 //! Resolves a service to an endpoint, its cluster IP or its external name.
 
-use std::{panic::AssertUnwindSafe, sync::Arc};
+use std::sync::Arc;
 
 use apimachinery::{Str, Value, codec::json};
 use futures_util::future::BoxFuture;
+use outbound::{AddressSource, Balancer, ServiceRef, Services, egress::Egress};
 use storage::cache::{Cache, CacheError, Object, Term};
-use tower::BoxError;
-
-use crate::{
-    balancer::{AddressSource, Balancer},
-    certificates::{Asker, Endpoints, ServerCertificates, ServiceLookup},
-    egress::Egress,
-    service::{ServiceRef, Services},
-};
 
 /// The reason a service is unavailable, as reported in the `Available` condition.
 #[derive(Clone, Debug, PartialEq)]
@@ -25,7 +18,7 @@ pub struct Unavailable {
 
 /// An error resolving a service to an address. Displays upstream's message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum ResolveError {
+enum ResolveError {
     /// There is no such service.
     #[error("service {0:?} not found")]
     NotFound(Str),
@@ -78,7 +71,7 @@ impl Resolver {
     ///
     /// # Errors
     /// There is no address to dial.
-    pub fn resolve(&self, service: &ServiceRef) -> Result<(String, u16), ResolveError> {
+    fn resolve(&self, service: &ServiceRef) -> Result<(String, u16), ResolveError> {
         let mut addresses = self.addresses(service)?;
         Ok(addresses.swap_remove(rand::random_range(0..addresses.len())))
     }
@@ -117,9 +110,9 @@ impl Resolver {
     ///
     /// # Errors
     /// There is no address to dial.
-    pub fn route(&self, service: &ServiceRef) -> Result<(String, u16), String> {
+    fn route(&self, service: &ServiceRef) -> Result<(String, u16), String> {
         let resolved = self.resolve(service);
-        let (Some(router), Ok(_) | Err(ResolveError::NoEndpoints(_))) = (&self.egress.router, &resolved) else {
+        let (Some(router), Ok(_) | Err(ResolveError::NoEndpoints(_))) = (self.egress.router(), &resolved) else {
             return resolved.map_err(|why| why.to_string());
         };
         let ServiceRef { name, port, .. } = service;
@@ -132,29 +125,10 @@ impl Resolver {
     }
 
     fn routes(&self, service: &ServiceRef) -> Result<Vec<(String, u16)>, String> {
-        if self.egress.router.is_some() {
+        if self.egress.router().is_some() {
             return Ok(vec![self.route(service)?]);
         }
         self.addresses(service).map_err(|why| why.to_string())
-    }
-
-    /// Returns a balancer over the addresses that [`route`](Self::route) chooses from.
-    pub fn balancer(self: &Arc<Self>, service: ServiceRef) -> Balancer {
-        let name = format!("{}/{}", service.namespace, service.name);
-        Balancer::of(name, ServiceAddresses { resolver: self.clone(), service })
-    }
-
-    /// Returns the certificates of a Service, whose expiry is reported for its current endpoints.
-    pub fn certificates(self: &Arc<Self>, asker: Asker, service: ServiceRef) -> ServerCertificates {
-        let server_name = service.server_name();
-        let mut certificates = ServerCertificates::new(asker).with_expiry(format!("{server_name}:{}", service.port));
-        let resolver = self.clone();
-        let endpoints: Endpoints = Box::new(move || {
-            resolver.services.synced().and(resolver.slices.synced()).ok()?;
-            Some(resolver.routes(&service).unwrap_or_default())
-        });
-        certificates.service = Some(Arc::new(ServiceLookup { server_name, endpoints: AssertUnwindSafe(endpoints) }));
-        certificates
     }
 
     /// Checks that the service exists and, if it has a cluster IP, has endpoints.
@@ -227,16 +201,26 @@ impl Services for Resolver {
         &self.egress
     }
 
-    fn loaded(&self) -> BoxFuture<'_, Result<(), BoxError>> {
-        Box::pin(async { Ok(self.ready().await?) })
+    fn loaded(&self) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async { self.ready().await.map_err(|error| error.to_string()) })
     }
 
     fn fault(&self, service: &ServiceRef) -> Option<String> {
-        if self.egress.router.is_some() {
+        if self.egress.router().is_some() {
             self.route(service).err()
         } else {
             self.check(service).err().map(|why| why.message)
         }
+    }
+
+    fn balancer(self: Arc<Self>, service: ServiceRef) -> Balancer {
+        let name = format!("{}/{}", service.namespace, service.name);
+        Balancer::of(name, ServiceAddresses { resolver: self, service })
+    }
+
+    fn endpoints(&self, service: &ServiceRef) -> Option<Vec<(String, u16)>> {
+        self.services.synced().and(self.slices.synced()).ok()?;
+        Some(self.routes(service).unwrap_or_default())
     }
 }
 
@@ -247,7 +231,7 @@ struct ServiceAddresses {
 
 impl AddressSource for ServiceAddresses {
     fn serials(&self) -> Vec<u64> {
-        if self.resolver.egress.router.is_some() {
+        if self.resolver.egress.router().is_some() {
             Vec::new()
         } else if self.resolver.to_endpoints {
             self.resolver.serials(&self.service)

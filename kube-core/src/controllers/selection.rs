@@ -2,7 +2,7 @@
 
 use apimachinery::go_text::quote;
 
-use crate::controllers::{CONTROLLERS, ControllerEntry};
+use super::{CONTROLLERS, ControllerEntry};
 
 /// An unknown controller name. The message matches kube-controller-manager's.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -58,7 +58,7 @@ impl Selection {
 
     /// Returns the names of the enabled controllers.
     pub fn enabled(&self) -> impl Iterator<Item = &'static str> {
-        crate::controllers::names().filter(|name| self.has(name))
+        super::names().filter(|name| self.has(name))
     }
 
     /// Returns whether no controller is enabled.

@@ -1,4 +1,8 @@
-//! Controller names as in kube-controller-manager, including its legacy aliases.
+//! The built-in controllers' names, accounts and options. The flags are read into these types, and the crate
+//! `controllers` runs them. The names are kube-controller-manager's, including its legacy aliases.
+
+pub mod authorities;
+pub mod selection;
 
 /// A controller that `--controllers` can select.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

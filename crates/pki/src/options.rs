@@ -1,4 +1,4 @@
-//! What the crate `pki` needs to know about a server.
+//! What this crate needs to know about a server.
 
 use std::{net::IpAddr, path::PathBuf};
 
@@ -65,7 +65,7 @@ pub struct Serving {
 }
 
 /// Request header authentication settings: the trusted proxies and the headers that identify the user.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RequestHeader {
     /// `--requestheader-client-ca-file`, the CA for proxy certificates; `None` uses the server's own.
     pub client_ca: Option<PathBuf>,
