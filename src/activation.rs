@@ -3,7 +3,7 @@
 use std::net::{SocketAddr, TcpListener};
 
 use anyhow::{Context as _, Result, ensure};
-use configuration::flags::Parsed;
+use flags::Parsed;
 
 /// Takes the socket that `LISTEN_FDS` announces, if any. This removes the variables, so it must run before any thread
 /// starts.

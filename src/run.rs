@@ -9,9 +9,10 @@ use assembly::{
 };
 use configuration::{
     config::Config,
-    flags::{AddedFlags, Parsed, VARIABLE},
+    flags::{AddedFlags, VARIABLE},
     record::shell_word,
 };
+use flags::Parsed;
 use generic_server::{logging, transport::Lifecycle};
 
 use crate::activation;

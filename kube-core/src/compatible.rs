@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use apimachinery::{
     Str, Value,
-    compatibility::Change,
+    compatibility::{BINARY, Change},
     meta::{GroupVersion, ip::Family},
     schema::{Schema, Shape, builtin},
 };
@@ -13,7 +13,7 @@ use aws_lc_rs::digest;
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use registry::{
     RegistrySettings,
-    features::{BINARY, Features, Versions},
+    features::{Features, Versions},
     resource::{Conversion, Converter, Resource, SelectableField, compare_versions},
 };
 

@@ -13,15 +13,15 @@ use generic_server::{
     audit::Recorder,
     endpoint::Endpoint,
     grants::CertificateTracker,
-    handlers::{check_namespace, read_object, transform},
+    handlers::{read_object, transform},
     negotiate::Offer,
     request::Request,
-    response,
-    response::Response,
+    response::{self, Response},
 };
 use registry::{
     AFTER_ADMISSION,
     admission::{Admission, Attributes, Operation, OperationOptions, Reinvocation},
+    decode::check_namespace,
     field_manager, note_repeated_owners,
     options::{WriteKind, WriteOptions},
     resource::Resource,

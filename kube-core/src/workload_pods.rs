@@ -3,8 +3,12 @@
 
 use std::collections::HashSet;
 
-use apimachinery::{Value, array, meta::Meta, object};
-use registry::fields::{flag, items};
+use apimachinery::{
+    Value, array,
+    fields::{flag, items},
+    meta::Meta,
+    object,
+};
 
 /// The finalizer that keeps a pod until its Job has counted it.
 pub const TRACKING: &str = "batch.kubernetes.io/job-tracking";

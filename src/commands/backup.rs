@@ -9,7 +9,8 @@ use std::{
 
 use anyhow::{Context as _, Result, ensure};
 use backup::{Encryptor, Verified};
-use configuration::{config, flags::Parsed, record};
+use configuration::{config, record};
+use flags::Parsed;
 use generic_server::logging::escaped;
 
 use super::{Command, progress};

@@ -5,10 +5,8 @@ use std::{net::IpAddr, path::Path, time::Duration};
 use anyhow::{Result, ensure};
 use apimachinery::meta::{TimeForm, Timestamp, names};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use configuration::{
-    config,
-    flags::{Flag, Parsed, ValueKind},
-};
+use configuration::config;
+use flags::{Flag, Parsed, ValueKind};
 use pki::{SERVICE_CA, Service, ServiceCertificate};
 
 use super::{Command, kubeconfig::note, print, restore::warning};

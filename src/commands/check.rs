@@ -17,10 +17,11 @@ use std::collections::BTreeSet;
 use anyhow::{Result, ensure};
 use configuration::{
     config::{Config, collect_warnings},
-    flags::{AddedFlags, Parsed, VARIABLE},
+    flags::{AddedFlags, VARIABLE},
     pem_files::PemFiles,
     record,
 };
+use flags::Parsed;
 
 use self::report::Report;
 use super::{Command, print};

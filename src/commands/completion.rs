@@ -1,7 +1,8 @@
 //! The `completion` subcommand: shell completion scripts, generated from the tables of commands and flags.
 
 use anyhow::{Result, bail};
-use configuration::flags::{FLAGS, Flag, Parsed, ValueKind};
+use configuration::flags::FLAGS;
+use flags::{Flag, Parsed, ValueKind};
 
 use super::{COMMANDS, Command, print};
 

@@ -7,11 +7,8 @@ use std::{
 
 use anyhow::{Result, bail, ensure};
 use assembly::instance;
-use configuration::{
-    config::Config,
-    flags::{Flag, Parsed, ValueKind},
-    record,
-};
+use configuration::{config::Config, record};
+use flags::{Flag, Parsed, ValueKind};
 use outbound::{Call, ContentSource, HttpsClient, Identity, Kubeconfig, Trust};
 
 use super::{Command, print};

@@ -2,7 +2,8 @@
 
 use std::ffi::OsString;
 
-use configuration::flags::{self, Flag, width, wrap};
+use configuration::flags;
+use flags::{Flag, width, wrap};
 
 use super::{COMMANDS, Command, has_data_dir};
 

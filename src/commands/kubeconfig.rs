@@ -7,12 +7,8 @@ use apimachinery::{
     config::redact_urls,
     meta::{TimeForm, Timestamp},
 };
-use configuration::{
-    config::Config,
-    flags::{Flag, Parsed, ValueKind},
-    pem_files::PemFiles,
-    record,
-};
+use configuration::{config::Config, pem_files::PemFiles, record};
+use flags::{Flag, Parsed, ValueKind};
 use generic_server::config_files::plain_io_error;
 use pki::{ClientCertificate, Cluster, Issued, Pki, User};
 use x509::{Purpose, Roots, pem::Pem};

@@ -12,11 +12,8 @@ mod verify;
 use std::{io::Write as _, path::Path};
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
-use configuration::{
-    config::Config,
-    flags::{Flag, Parsed, ValueKind},
-    record,
-};
+use configuration::{config::Config, record};
+use flags::{Flag, Parsed, ValueKind};
 
 use self::clusters::Clusters;
 use super::Command;

@@ -32,9 +32,10 @@ use anyhow::{Context as _, Result, anyhow, ensure};
 use assembly::build_info;
 use configuration::{
     VERSION, config,
-    flags::{self, AddedFlags, Flag, FlagError, Parsed, VARIABLE},
+    flags::{self, AddedFlags, VARIABLE},
     owner::Handover,
 };
+use flags::{Flag, FlagError, Parsed};
 use registry::features::Versions;
 
 /// A subcommand. Each also takes the server's flags, which tell it where the data, the store and the keys are.

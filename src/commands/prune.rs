@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use configuration::flags::{Flag, Parsed, ValueKind};
 use continuous_backup::Outdated;
+use flags::{Flag, Parsed, ValueKind};
 
 use super::{Command, backup::say};
 

@@ -13,12 +13,10 @@ use std::{
 use anyhow::{Context as _, Result, ensure};
 use assembly::chain::stores::EMBEDDED;
 use backup::{REPAIR_STAGING as STAGING, Repair};
-use configuration::{
-    flags::{Flag, Parsed, ValueKind},
-    owner::Owner,
-    record,
-};
+use configuration::record;
+use flags::{Flag, Parsed, ValueKind};
 use pki::DataDirLock;
+use platform::owner::Owner;
 use storage::embedded::Repaired;
 
 use self::source::Source;

@@ -12,10 +12,8 @@ use std::{
 
 use anyhow::{Context as _, Result, bail, ensure};
 use backup::{Existing, Keys, ReplacedKeys, Restored, ScratchFile, TrustedKeys};
-use configuration::{
-    flags::{Flag, Parsed, ValueKind},
-    record::{Record, command_line, shell_word},
-};
+use configuration::record::{Record, command_line, shell_word};
+use flags::{Flag, Parsed, ValueKind};
 use generic_server::logging::escaped;
 use pki::{Revocations, RootKey};
 

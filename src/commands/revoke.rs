@@ -9,11 +9,9 @@ use std::{fs, path::Path, thread::sleep, time::Duration};
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use apimachinery::{codec::base64, meta::Timestamp};
-use configuration::{
-    flags::{Flag, Parsed, ValueKind},
-    record,
-};
+use configuration::record;
 pub(super) use copies::Copies;
+use flags::{Flag, Parsed, ValueKind};
 use generic_server::config_files::plain_io_error;
 use pki::ClientCertificate;
 

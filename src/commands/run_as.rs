@@ -9,8 +9,9 @@ use std::{
 
 use ::run_as::{Progress, RunAs};
 use anyhow::{Context as _, Result, bail};
-use configuration::flags::{
-    self, Flag, Parsed,
+use configuration::flags;
+use flags::{
+    Flag, Parsed,
     ValueKind::{Bool, String as Text, Strings},
 };
 use futures_util::future::select_all;

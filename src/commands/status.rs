@@ -4,7 +4,7 @@ use std::{env, time::Duration};
 
 use ::status::{PATH, Report, WINDOW_SECONDS};
 use anyhow::{Context as _, Result, bail, ensure};
-use configuration::flags::{Flag, Parsed, ValueKind};
+use flags::{Flag, Parsed, ValueKind};
 use outbound::{Call, ClusterClient, KubeconfigFiles};
 
 use super::{Command, print};

@@ -13,7 +13,7 @@ use ::validate::{
 };
 use anyhow::{Context as _, Result, anyhow, ensure};
 use assembly::chain;
-use configuration::flags::Parsed;
+use flags::Parsed;
 
 pub(super) use self::settings::parse;
 use super::Command;

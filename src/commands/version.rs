@@ -4,10 +4,8 @@ use std::env::consts::{ARCH, OS};
 
 use anyhow::{Result, bail};
 use assembly::build_info;
-use configuration::{
-    VERSION,
-    flags::{Flag, Parsed, ValueKind},
-};
+use configuration::VERSION;
+use flags::{Flag, Parsed, ValueKind};
 use registry::features::Versions;
 use serde::Serialize;
 

@@ -5,8 +5,9 @@ use std::{ffi::OsString, fs, io};
 use assembly::instance;
 use configuration::{
     config::Config,
-    flags::{self, FLAGS, Parsed},
+    flags::{self, FLAGS},
 };
+use flags::Parsed;
 use rcgen::KeyPair;
 use tempfile::TempDir;
 

@@ -6,6 +6,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use apimachinery::{
     Value,
     codec::json,
+    compatibility::BINARY,
     request::{Query, RequestInfo, Verb, Verbs, resolve},
 };
 use arc_swap::ArcSwap;
@@ -18,10 +19,7 @@ use generic_server::{
 };
 use http::{HeaderMap, Method};
 use http_body_util::BodyExt as _;
-use registry::{
-    features::{BINARY, Minor},
-    resource::Resource,
-};
+use registry::{features::Minor, resource::Resource};
 
 /// (group version, resource or resource/subresource, verb)
 type Facts = BTreeSet<(String, String, &'static str)>;

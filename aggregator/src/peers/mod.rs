@@ -34,7 +34,8 @@ use generic_server::{
     tasks::Task,
 };
 use http::{HeaderName, HeaderValue, StatusCode, Uri, uri::PathAndQuery};
-use outbound::{ClientError, Identity, ReloadingClient, Trust, egress::Dial};
+use net::Dial;
+use outbound::{ClientError, Identity, ReloadingClient, Trust};
 use registry::{Backing, Lister};
 
 use self::{addresses::Addresses, metrics::PeerMetrics};

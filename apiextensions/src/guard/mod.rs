@@ -14,6 +14,7 @@ use std::{
 use apimachinery::{
     Str, Value,
     codec::json,
+    fields::items,
     meta::{Meta, kind_of, status::Status},
     request::{RequestInfo, Verb},
 };
@@ -23,7 +24,6 @@ use generic_server::offload;
 use registry::{
     Lister,
     admission::{Admission, Attributes, Operation, Steps},
-    fields::items,
 };
 
 use self::scan::{Judgment, judge, scan};

@@ -13,13 +13,12 @@ use apimachinery::{
 };
 use generic_server::{
     custom::{Columns, CustomStrategy, storage_hash},
-    discovery::compare_versions,
     openapi::{Published, RowParts},
     table::TableEntry,
 };
 use registry::{
     Registry,
-    resource::{Availability, Converter, Deprecation, Resource, SelectableField, UnknownField},
+    resource::{Availability, Converter, Deprecation, Resource, SelectableField, UnknownField, compare_versions},
 };
 
 use super::{conversion::Rename, schemas::Schemas, webhook::Webhook};

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use admission::RestMapper;
 use apimachinery::{
     Str, Value,
+    fields::items,
     meta::{GvkRef, GvrRef},
     request::{RequestInfo, Verb, resource_info},
 };
@@ -17,7 +18,6 @@ use kube_core::{
 use registry::{
     Lister, Listers,
     admission::{Admission, Attributes, Operation, OwnChain},
-    fields::items,
 };
 
 use crate::{

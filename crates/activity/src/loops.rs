@@ -4,11 +4,12 @@ use std::collections::{BTreeMap, VecDeque};
 
 use apimachinery::{
     Value,
+    fields::items,
     fnv::fnv1a,
     meta::{Meta, Status},
     request::RequestInfo,
 };
-use registry::{admission::Attributes, fields::items};
+use registry::admission::Attributes;
 
 use crate::{
     names::object_name,

@@ -5,10 +5,10 @@ use std::{
     sync::Arc,
 };
 
-use apimachinery::{Str, Value, codec::json, meta::Meta, request::RequestInfo};
+use apimachinery::{Str, Value, codec::json, fields::items, meta::Meta, request::RequestInfo};
 use auth::User;
 use kube_core::groups::rbac::PolicyRule as Rule;
-use registry::{Lister, Listers, fields::items};
+use registry::{Lister, Listers};
 use storage::cache::{CacheEntry, Snapshot};
 
 pub(crate) const RBAC: &str = "rbac.authorization.k8s.io";

@@ -9,7 +9,8 @@ use std::{
 
 use anyhow::{Context as _, Result};
 use backup::PendingFiles;
-use configuration::{config::Config, flags::Parsed, pem_files::PemFiles};
+use configuration::{config::Config, pem_files::PemFiles};
+use flags::Parsed;
 use generic_server::{
     ApiServer,
     config_files::plain_io_error,

@@ -13,7 +13,7 @@ use std::{
 
 pub use directory::Directory;
 use prometheus::{GaugeVec, IntCounterVec, IntGaugeVec, Opts, Registry};
-pub use reload::{Stamp, hash};
+use reload::{Stamp, hash};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 

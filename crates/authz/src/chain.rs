@@ -6,7 +6,8 @@ use arc_swap::ArcSwap;
 use async_trait::async_trait;
 use auth::{Attributes, Authorizer, Decision, Mode, SystemMasters, User, UserRules};
 use cel::SelectorSupport;
-use outbound::{KubeconfigError, KubeconfigWebhook, egress::Dial};
+use net::Dial;
+use outbound::{KubeconfigError, KubeconfigWebhook};
 
 use super::{
     Abac, AuthorizerMetrics, WebhookAuthorizer,

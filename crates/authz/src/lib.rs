@@ -17,8 +17,6 @@ mod review;
 mod webhook;
 
 pub use abac::{Abac, PolicyFault, PolicyFileError};
-pub use auth::ExpiringCache;
-pub use cel::SelectorSupport;
 pub use chain::{Authorizers, AuthorizersError, ReloadableAuthorizer};
 pub use conditions::Conditions;
 pub use metrics::AuthorizerMetrics;

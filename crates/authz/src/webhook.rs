@@ -213,13 +213,13 @@ mod tests {
     };
 
     use apimachinery::{meta::GvrRef, request::resource_info};
+    use cel::SelectorSupport;
     use tokio::{
         io::{AsyncReadExt as _, AsyncWriteExt as _},
         net::{TcpListener, TcpStream},
     };
 
     use super::*;
-    use crate::SelectorSupport;
 
     /// Responds to each request on a connection with a code and status, and counts them.
     async fn serve(mut stream: TcpStream, code: u16, status: &'static str, served: Arc<AtomicUsize>) {

@@ -12,9 +12,9 @@ use std::{
 use anyhow::{Context as _, Result, bail, ensure};
 use configuration::{
     config,
-    flags::Parsed,
     record::{ENCRYPTION, RECORD, Record},
 };
+use flags::Parsed;
 use platform::owner::Owner;
 use storage::{
     Store as _,

@@ -9,7 +9,7 @@ use std::{
 
 use anyhow::{Result, ensure};
 use aws_lc_rs::digest::{Context, SHA256};
-use configuration::flags::Parsed;
+use flags::Parsed;
 
 use super::{
     Observer, ScratchFile, Verified,

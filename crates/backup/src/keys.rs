@@ -2,7 +2,8 @@
 
 use std::{collections::BTreeMap, path::Path};
 
-use configuration::{flags::Parsed, record::RECORD};
+use configuration::record::RECORD;
+use flags::Parsed;
 use pki::{ROOT_KEYS, RootKey, SERVICE_CA};
 
 /// What one file of a key holds.

@@ -11,9 +11,9 @@ use std::{
 use anyhow::Result;
 use configuration::{
     config::{Config, data_dir},
-    flags::Parsed,
     record::Record,
 };
+use flags::Parsed;
 use pki::RootKey;
 
 use super::{

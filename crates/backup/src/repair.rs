@@ -12,7 +12,7 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, ensure};
-use configuration::flags::Parsed;
+use flags::Parsed;
 use pki::ROOT_KEYS;
 use storage::{
     Store as _,

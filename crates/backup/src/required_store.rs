@@ -6,9 +6,9 @@ use anyhow::{Result, bail, ensure};
 use configuration::{
     config::Config,
     data_dir,
-    flags::Parsed,
     record::{RECORD, Record},
 };
+use flags::Parsed;
 use storage::embedded::holds_store;
 
 use super::{MIGRATED, STORE, keys::was_served};

@@ -2,7 +2,9 @@
 
 use std::path::PathBuf;
 
-use crate::flags::{self, Parsed};
+use flags::Parsed;
+
+use crate::flags;
 
 /// Returns the data directory of a server without flags.
 pub fn default() -> PathBuf {

@@ -1,7 +1,6 @@
-//! Reads configuration files, and warns of what has no effect in them.
+//! The resources that a configuration file can name.
 
 use generic_server::config_files::KnownResources;
-pub use generic_server::config_files::{read, warn, warn_of_skipped};
 
 /// Returns the names of the built-in resources.
 pub fn built_in() -> KnownResources {

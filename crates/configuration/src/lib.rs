@@ -11,5 +11,4 @@ pub mod pem_files;
 pub mod record;
 mod version;
 
-pub use platform::host;
 pub use version::VERSION;

@@ -9,10 +9,10 @@ use std::{
     time::SystemTime,
 };
 
-pub use platform::owner::Owner;
-use platform::owner::{Visitor, walk};
+use flags::Parsed;
+use platform::owner::{Owner, Visitor, walk};
 
-use crate::{config, flags::Parsed};
+use crate::config;
 
 /// How the names begin that this program creates in a data directory, and in `--backup-dir`.
 const OWN_NAMES: [&str; 9] = [

@@ -4,12 +4,11 @@
 use std::{collections::BTreeMap, path::Path};
 
 use anyhow::{Result, anyhow};
+use flags::Parsed;
 use jiff::Timestamp;
 use rustls::pki_types::CertificateDer;
 use x509::pem::{Bundle, Pem, PemError};
 use x509_parser::parse_x509_certificate;
-
-use crate::flags::Parsed;
 
 /// The flags that name a CA bundle.
 const BUNDLES: [(&str, Bundle); 7] = [

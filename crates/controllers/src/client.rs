@@ -17,10 +17,9 @@ use apimachinery::{
 };
 use auth::User;
 use bytes::Bytes;
-pub use generic_server::pipeline::client::segment;
 use generic_server::pipeline::{
     Pipeline,
-    client::{LocalClient, LocalResponse},
+    client::{LocalClient, LocalResponse, segment},
 };
 use http::{
     HeaderValue, Method, Request, StatusCode,

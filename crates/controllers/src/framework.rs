@@ -7,7 +7,7 @@ use generic_server::tasks::Task;
 use kube_core::controllers::{CONTROLLERS, selection::Selection};
 
 pub use crate::{
-    client::{Client, Deletion, segment},
+    client::{Client, Deletion},
     context::ControllerContext,
     events::{About, Events},
     follow::{Changes, follow},

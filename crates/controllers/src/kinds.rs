@@ -12,11 +12,12 @@ use apimachinery::{
     request::{Verb, Verbs},
 };
 use arc_swap::ArcSwap;
-use generic_server::table::{Lookup, ResourceTable, TableEntry, confirm, loaded};
+use generic_server::{
+    pipeline::client::segment,
+    table::{Lookup, ResourceTable, TableEntry, confirm, loaded},
+};
 use imbl::{OrdMap, ordmap::DiffItem};
 use registry::Lister;
-
-use crate::client::segment;
 
 /// The interval at which tables are checked until they are loaded.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);

@@ -50,5 +50,4 @@ mod work;
 mod workqueue;
 
 pub use client::PipelineSlot;
-pub use kube_core::LOST_OWNER;
 pub use options::ControllerOptions;

@@ -37,7 +37,7 @@ impl Key {
     /// Returns the object's path.
     pub fn path(&self, of: GvrRef<'_>) -> String {
         let objects = collection(of, &self.namespace);
-        format!("{objects}/{}", crate::client::segment(&self.name))
+        format!("{objects}/{}", generic_server::pipeline::client::segment(&self.name))
     }
 }
 

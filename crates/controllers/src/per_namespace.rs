@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use apimachinery::{Str, Value, json::scan, meta::status::Status};
+use generic_server::pipeline::client::segment;
 use storage::cache::Object;
 
 use crate::{
-    client::segment,
     context::ControllerContext,
     follow::follow,
     ready::Ready,

@@ -6,9 +6,10 @@ use apimachinery::{
     meta::{GroupResource, GvrRef, status::Status},
     request::{Verb, Verbs},
 };
+use generic_server::pipeline::client::segment;
 
 use crate::{
-    client::{Client, segment},
+    client::Client,
     kinds::{Kinds, collection, names_kind},
 };
 

@@ -14,11 +14,12 @@ use apimachinery::{
     value::Content,
 };
 use bytes::Bytes;
+use generic_server::pipeline::client::segment;
 use http::Method;
 use storage::cache::Object;
 
 use crate::{
-    client::{Client, segment},
+    client::Client,
     context::ControllerContext,
     follow::follow,
     objects,

@@ -9,6 +9,7 @@ use admission::RestMapper;
 use apimachinery::{
     Value,
     codec::json,
+    fields::items,
     meta::{Meta, Status, kind_of, names},
     object,
 };
@@ -23,10 +24,7 @@ use http::{
     Method, Request,
     header::{CONTENT_TYPE, USER_AGENT},
 };
-use registry::{
-    fields::items,
-    printer::{condition, holds},
-};
+use registry::printer::{condition, holds};
 use tokio::time::{sleep, timeout};
 
 use crate::ownership;

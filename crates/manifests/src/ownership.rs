@@ -3,8 +3,7 @@
 //! A forced apply takes only the fields whose values it changes. It shares the others with whoever wrote them first, and
 //! a shared field stays in the object when it leaves the manifest.
 
-use apimachinery::{Map, Value};
-use registry::fields::items;
+use apimachinery::{Map, Value, fields::items};
 
 const MANAGED_FIELDS: &[&str] = &["metadata", "managedFields"];
 /// The metadata that has no owner.

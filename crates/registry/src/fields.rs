@@ -1,7 +1,6 @@
-//! Reads the conditions of objects, and re-exports the accessors for their other fields.
+//! Reads the conditions of objects.
 
-use apimachinery::Value;
-pub use apimachinery::fields::{flag, has, int, items, present, shared_text, strings, text};
+use apimachinery::{Value, fields::items};
 
 /// Returns the condition of the given type.
 pub fn condition<'a>(object: &'a Value, kind: &str) -> Option<&'a Value> {

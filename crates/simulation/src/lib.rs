@@ -22,7 +22,6 @@ use std::sync::Arc;
 use controller::Controller;
 use controllers::framework::{Framework, Leadership, Office};
 use generic_server::tasks::Task;
-pub use kube_core::simulated::MAX_NODES;
 pub use routes::Routes;
 pub use rules::{Rules, RulesError};
 

@@ -9,6 +9,7 @@ use std::{
 
 use apimachinery::{
     Str, Value,
+    fields::{flag, items},
     json::scan,
     meta::{Meta, TimeForm, Timestamp, status::Status},
     object,
@@ -18,10 +19,7 @@ use controllers::framework::{
     objects::{self, Key, written},
 };
 use kube_core::simulated::{condition, has_simulated_containers, is_simulated, node_number, put_condition};
-use registry::{
-    Lister,
-    fields::{flag, items},
-};
+use registry::Lister;
 use storage::cache::Object;
 use thread_safe::lock;
 

@@ -4,6 +4,7 @@ use std::sync::{Arc, Mutex};
 
 use apimachinery::{
     array,
+    fields::items,
     json::scan,
     meta::{GvrRef, Meta, status::Status},
     object,
@@ -12,7 +13,7 @@ use controllers::framework::{
     Backoff, Client, ControllerContext, Events, Outcome, Queue, Ready,
     objects::{Key, written},
 };
-use registry::{Lister, fields::items};
+use registry::Lister;
 use thread_safe::lock;
 
 use crate::{

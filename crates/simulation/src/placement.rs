@@ -2,9 +2,9 @@
 
 use apimachinery::{
     Str, Value,
+    fields::items,
     meta::selector::{Operator, Requirement},
 };
-use registry::fields::items;
 use storage::cache::Labels;
 
 /// A pod's node selector and required node affinity, parsed once to be tested against many nodes.

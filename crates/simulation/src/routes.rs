@@ -3,12 +3,13 @@
 
 use std::{net::Ipv4Addr, sync::Arc};
 
-use apimachinery::{Value, meta::Meta};
-use kube_core::simulated::{LOCAL_PORTS_ADVICE, has_simulated_containers, is_simulated, local_port};
-use registry::{
-    Lister, Listers,
+use apimachinery::{
+    Value,
     fields::{int, items},
+    meta::Meta,
 };
+use kube_core::simulated::{LOCAL_PORTS_ADVICE, has_simulated_containers, is_simulated, local_port};
+use registry::{Lister, Listers};
 
 use crate::{addresses, controller::peek};
 

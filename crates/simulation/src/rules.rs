@@ -3,11 +3,11 @@
 use apimachinery::{
     Str, Value,
     config::{Untyped, field, list, object, text, text_map},
+    fields::items,
     meta::{LabelSelector, Meta},
     schema::Schema,
 };
 use regex_automata::meta::Regex;
-use registry::fields::items;
 
 use crate::annotations::Behavior;
 

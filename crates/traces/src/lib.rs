@@ -33,7 +33,6 @@ mod tracer;
 
 pub use context::{Carried, Context, Remote};
 pub use export::Exporter;
-pub use net::{Dial, Stream, dns, grpc};
 pub use options::{Destination, ExportOptions};
 pub use queue::{Instrument, Losses};
 pub use span::{Attributes, Nested, Span, SpanKind, audit_id, client_span, event, inject, is_recording, span};

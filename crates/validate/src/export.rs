@@ -5,11 +5,11 @@ use std::{collections::BTreeSet, fs, process::Command};
 use apimachinery::{
     Value,
     codec::yaml,
+    fields::items,
     json,
     meta::{Meta, kind_of},
     object,
 };
-use registry::fields::items;
 
 use crate::{engine::Parameters, error::CheckError, program};
 

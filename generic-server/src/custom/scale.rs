@@ -1,7 +1,6 @@
 //! The fields of a custom object that its scale subresource reads and writes.
 
-pub use apimachinery::go_text::go_type;
-use apimachinery::{Str, Value, meta::field_error::FieldError, patch::go_format};
+use apimachinery::{Str, Value, go_text::go_type, meta::field_error::FieldError, patch::go_format};
 use registry::resource::SubresourceKind;
 
 /// The paths of the fields, such as `.spec.replicas`.

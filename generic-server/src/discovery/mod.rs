@@ -16,5 +16,4 @@ pub use documents::{Documents, in_old_version};
 pub use group::{Freshness, Group, Version, groups_of, merge};
 pub use listing::Listing;
 pub use priority::{Priority, priority};
-pub use registry::resource::compare_versions;
 pub use resources::Resources;

@@ -52,7 +52,6 @@ use bytes::Bytes;
 pub(crate) use custom::check_namespace_segment;
 use http::Method;
 pub use list::set_uncached;
-pub use registry::decode::{check_namespace, conform};
 use registry::{Registry, Written, features::Features, resource::SubresourceKind};
 pub use reused_namespace::set_namespaces;
 pub(crate) use serialization::Serialization;

@@ -19,7 +19,8 @@ use audit::{
     backend::{Backend, Deliver, DeliveryError, Log, Output, Webhook},
 };
 use bytes::Bytes;
-use outbound::{Call, KubeconfigWebhook, egress::Dial};
+use net::Dial;
+use outbound::{Call, KubeconfigWebhook};
 
 use super::{ServerError, builder::Front};
 use crate::{

@@ -30,7 +30,7 @@ use registry::resource::Resource;
 /// Returns the rows of all built-in groups except apiextensions.k8s.io and apiregistration.k8s.io, which have their own
 /// servers, in the default release.
 pub fn resources() -> Vec<Resource> {
-    crate::resources_of(registry::features::DEFAULT)
+    crate::resources_of(apimachinery::compatibility::DEFAULT)
 }
 
 /// Returns the rows of all releases.

@@ -5,11 +5,11 @@
 use apimachinery::{
     Value,
     codec::json,
+    fields::items,
     meta::{Meta, TimeForm, Timestamp},
     object,
 };
 use aws_lc_rs::digest::{SHA256, digest};
-use registry::fields::items;
 
 const ANNOTATION: &str = "simulation.test/program";
 

@@ -12,15 +12,16 @@ use apimachinery::{
     request::Verb,
 };
 use generic_server::{
-    handlers::{check_namespace, read_object, transform},
+    handlers::{read_object, transform},
     negotiate::{Accepted, Offer},
     request::Request,
-    response,
-    response::Response,
+    response::{self, Response},
 };
 use http::StatusCode;
 use registry::{
-    Registry, Write, field_manager,
+    Registry, Write,
+    decode::check_namespace,
+    field_manager,
     options::{WriteKind, WriteOptions},
     resource::Resource,
     wipe_system_fields,

@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 
 use configuration::{
     config::{Config, collect_warnings, or_authorization_mode},
-    flags::Parsed,
     record::Record,
 };
+use flags::Parsed;
 
 use super::{differences, report::Report};
 

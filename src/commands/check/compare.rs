@@ -18,10 +18,8 @@ use std::num::NonZeroU32;
 use anyhow::{Context as _, Result, bail, ensure};
 use apimachinery::Value;
 use assembly::chain::trial::TrialServer;
-use configuration::{
-    config::Config,
-    flags::{Flag, Parsed, ValueKind},
-};
+use configuration::config::Config;
+use flags::{Flag, Parsed, ValueKind};
 use outbound::{ClusterClient, KubeconfigFiles};
 
 use self::{

@@ -3,8 +3,9 @@
 use apimachinery::{
     Value,
     codec::{json, yaml},
+    compatibility::NEWEST,
 };
-use registry::features::{Minor, NEWEST, OLDEST};
+use registry::features::{Minor, OLDEST};
 
 use super::report::Report;
 

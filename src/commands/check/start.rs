@@ -4,10 +4,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use assembly::{chain::Environment, instance::Instance};
 use backup::PendingFiles;
-use configuration::{
-    config::Config,
-    flags::{FLAGS, Flag, Parsed, ValueKind},
-};
+use configuration::{config::Config, flags::FLAGS};
+use flags::{Flag, Parsed, ValueKind};
 use outbound::egress::Egress;
 use storage::encrypt::Encryption;
 

@@ -134,7 +134,7 @@ fn path_of(place: &config::Override) -> Option<String> {
     if (group, resource) == ("events.k8s.io", "events") {
         return None;
     }
-    let rows = kube_core::resources_of(registry::features::NEWEST);
+    let rows = kube_core::resources_of(apimachinery::compatibility::NEWEST);
     let built_in = rows.iter().find(|row| row.is_stored() && row.group == group && row.plural == resource);
     Some(built_in.map_or_else(|| format!("{group}/{resource}/"), |row| format!("{}/", row.storage_path)))
 }

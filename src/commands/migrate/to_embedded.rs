@@ -11,8 +11,8 @@ use std::{
 
 use anyhow::{Context as _, Result, ensure};
 use assembly::chain::stores::{EMBEDDED, MIGRATED, MIGRATING};
-use configuration::owner::Owner;
 use pki::DataDirLock;
+use platform::owner::Owner;
 use storage::{
     Exported, Range, Revision, Store as _,
     embedded::{Embedded, Import},

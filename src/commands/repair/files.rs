@@ -9,7 +9,7 @@ use std::{
 
 use anyhow::{Context as _, Result};
 use assembly::chain::stores::EMBEDDED;
-use configuration::owner::Owner;
+use platform::owner::Owner;
 
 /// The directories that a server needs. Others hold forks, backups or replaced installations.
 const DIRECTORIES: [&str; 2] = ["pki", "flag-files"];

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
 use backup::OlderBackup;
-use configuration::flags::Parsed;
+use flags::Parsed;
 
 /// A backup or snapshot in the clear.
 pub(super) struct Source<'a> {

@@ -4,8 +4,8 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
 use backup::TrustedKeys;
-use configuration::flags::Parsed;
 use continuous_backup::{Fetched, Remote};
+use flags::Parsed;
 
 use super::{Later, progress, restore_file, say, warning};
 

@@ -6,9 +6,9 @@ use std::path::PathBuf;
 use anyhow::{Result, ensure};
 use configuration::{
     config::{self, Config},
-    flags::Parsed,
     record,
 };
+use flags::Parsed;
 use pki::{REVOKED, Revocations};
 
 /// The size of the revocations in bytes. It stays well below what etcd accepts, since exemptions and fingerprints are added.

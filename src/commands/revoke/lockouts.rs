@@ -3,7 +3,7 @@
 use std::io::{self, IsTerminal as _, Write as _};
 
 use anyhow::{Result, ensure};
-use configuration::flags::Parsed;
+use flags::Parsed;
 use pki::Revocations;
 
 use super::certificates;

@@ -6,7 +6,7 @@ use std::{
 };
 
 use anyhow::Result;
-use configuration::flags::Parsed;
+use flags::Parsed;
 use x509::{Certificate, Roots, pem::Pem};
 
 use super::read_pem;

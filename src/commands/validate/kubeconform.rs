@@ -11,16 +11,14 @@ use std::{
 };
 
 use anyhow::{Result, anyhow, bail, ensure};
-use configuration::{
-    VERSION,
-    flags::{
-        Flag, FlagError, Parsed,
-        ValueKind::{Bool, Int, String as Text, StringArray, Strings},
-    },
+use apimachinery::compatibility::{DEFAULT, NEWEST};
+use configuration::VERSION;
+use flags::{
+    Flag, FlagError, Parsed, Parser,
+    ValueKind::{Bool, Int, String as Text, StringArray, Strings},
 };
-use flags::Parser;
 use generic_server::logging::escaped;
-use registry::features::{DEFAULT, Minor, NEWEST, OLDEST};
+use registry::features::{Minor, OLDEST};
 use validate::{Totals, input::Reader, output::KubeconformReport};
 
 use super::{Invalid, json_thread, judge, settings};

@@ -8,16 +8,16 @@ use std::{
 };
 
 use anyhow::{Result, anyhow, bail, ensure};
-use apimachinery::meta::names;
-use configuration::{
-    config::Config,
-    flags::{
-        FLAGS, Flag, Parsed,
-        ValueKind::{Bool, Int, String as Text, StringArray, Strings},
-    },
+use apimachinery::{
+    compatibility::{DEFAULT, NEWEST},
+    meta::names,
 };
-use flags::Parser;
-use registry::features::{DEFAULT, Minor, NEWEST, OLDEST};
+use configuration::{config::Config, flags::FLAGS};
+use flags::{
+    Flag, Parsed, Parser,
+    ValueKind::{Bool, Int, String as Text, StringArray, Strings},
+};
+use registry::features::{Minor, OLDEST};
 use validate::{
     ApplyMode, Catalogue, ClusterFlag, Plan, check_links,
     engine::{self, Options},

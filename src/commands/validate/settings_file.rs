@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, path::Path};
 
 use anyhow::{Result, anyhow, ensure};
 use apimachinery::config::redact_urls;
-use configuration::flags::Parsed;
+use flags::Parsed;
 use validate::{Catalogue, Plan, Settings, SettingsSource};
 
 use super::settings;

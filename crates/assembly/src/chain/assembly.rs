@@ -139,7 +139,7 @@ impl<'a> Assembly<'a> {
         generic_server::handlers::set_uncached(move |row| watch_cache.is_uncached(row));
         let metrics = Metrics::new();
         config.features.describe(metrics.registry());
-        let host = Str::from(configuration::host::name());
+        let host = Str::from(platform::host::name());
         let server = kube_core::server_name(&host);
         let egress = environment.step(remotes::open_egress(config, metrics.registry()))?.unwrap_or_default();
         let authorities = identity::authorities(config, pki, lifecycle.stopped_listening(), environment)?;

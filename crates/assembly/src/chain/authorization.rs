@@ -11,7 +11,7 @@ use auth::{
     reload::{Followed, ReloadError, ReloadMetrics},
 };
 use authz::{Abac, AuthorizerMetrics, Authorizers, AuthorizersError, ReloadableAuthorizer};
-use configuration::files;
+use generic_server::config_files;
 use kube_core::{groups::rbac::Rbac, node_authorizer::NodeAuthorizer};
 use outbound::egress::Network;
 use tokio_util::sync::CancellationToken;
@@ -54,7 +54,7 @@ async fn follow(
     cancel: CancellationToken,
 ) {
     let replace = |content: Vec<u8>| {
-        files::warn_of_skipped(&path, &content);
+        config_files::warn_of_skipped(&path, &content);
         let authorizer = authorizer.clone();
         async move {
             // Reloading reads other files, so it can block.
@@ -67,7 +67,7 @@ async fn follow(
 }
 
 fn abac(path: &Path) -> Result<Arc<Abac>> {
-    let text = files::read(path).map_err(anyhow::Error::msg)?;
+    let text = config_files::read(path).map_err(anyhow::Error::msg)?;
     let policies = Abac::parse(&path.display().to_string(), &text);
     policies.map(Arc::new).map_err(|why| anyhow::anyhow!("invalid authorization config: {why}"))
 }

@@ -44,7 +44,7 @@ pub(super) fn controllers(
         definitions: definitions.clone(),
         metrics,
         single: config.storage.etcd.is_none(),
-        identity: identity(configuration::host::name()),
+        identity: identity(platform::host::name()),
         root_ca,
         token_keys,
         authorities,
@@ -67,7 +67,8 @@ fn rules(config: &Config) -> Result<Rules> {
     let Some(path) = &config.simulation.rules_file else {
         return Ok(Rules::default());
     };
-    let content = configuration::files::read(path).map_err(anyhow::Error::msg).context("--simulation-rules-file")?;
+    let content =
+        generic_server::config_files::read(path).map_err(anyhow::Error::msg).context("--simulation-rules-file")?;
     Rules::parse(&content).with_context(|| format!("--simulation-rules-file: {}", path.display()))
 }
 

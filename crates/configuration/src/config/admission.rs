@@ -5,11 +5,11 @@ use std::path::Path;
 use admission::PluginConfig;
 use apimachinery::{config::suggestion, go_text::quote};
 use authz::config::AuthorizerType;
+use flags::Parsed;
 use kube_core::admission::{PluginOptions, is_idle, is_removed};
 use registry::features::GateState;
 
 use super::{Authorization, Findings, admission_file, manifests, plugin_files};
-use crate::flags::Parsed;
 
 /// An admission plugin.
 struct Plugin {

@@ -7,9 +7,9 @@ use apimachinery::{
     config::{DocumentError, Untyped, list, object, pointer, root, suggestion, text},
     schema::{Schema, Shape},
 };
+use generic_server::config_files;
 
 use super::{manifests, plugin_files};
-use crate::files;
 
 const VERSIONS: [&str; 2] = ["apiserver.config.k8s.io/v1", "apiserver.k8s.io/v1alpha1"];
 const KIND: &str = "AdmissionConfiguration";
@@ -28,9 +28,9 @@ pub(super) struct Section {
 /// Returns the configurations of the `running` plugins, and warns of all other entries.
 pub(super) fn read(path: &Path, known: &[&'static str], running: &[&'static str]) -> Result<Vec<Section>, String> {
     let in_file = |why: &dyn std::fmt::Display| format!("{}: {why}", path.display());
-    let content = files::read(path)?;
+    let content = config_files::read(path)?;
     let file = Untyped::parse(&content).map_err(|why| in_file(&why))?;
-    files::warn(path, file.warnings());
+    config_files::warn(path, file.warnings());
     if file.kind != KIND || !VERSIONS.contains(&file.api_version.as_str()) {
         return unversioned(path, &file, running).ok_or_else(|| match file.typed() {
             Ok(file) => in_file(&file.unregistered(REGISTRY)),
@@ -43,7 +43,7 @@ pub(super) fn read(path: &Path, known: &[&'static str], running: &[&'static str]
     let (mut sections, mut seen) = (Vec::new(), Vec::new());
     for (index, entry) in entries.iter().enumerate() {
         let name = entry.str_at(&["name"]).unwrap_or_default();
-        let warn = |cause: String| files::warn(path, [file.warning(&format!("plugins[{index}]"), cause)]);
+        let warn = |cause: String| config_files::warn(path, [file.warning(&format!("plugins[{index}]"), cause)]);
         let Some(plugin) = running.iter().copied().find(|running| *running == name) else {
             warn(match known.contains(&name) {
                 true => format!("{name} is configured but not enabled; see --enable-admission-plugins"),
@@ -76,14 +76,14 @@ pub(super) fn read(path: &Path, known: &[&'static str], running: &[&'static str]
 
 /// Reads a plugin's own file; `None` if it leaves the plugin's defaults.
 fn referenced(plugin: &'static str, path: PathBuf) -> Result<Option<Section>, String> {
-    let content = files::read(&path).map_err(|why| format!("{plugin}: {why}"))?;
+    let content = config_files::read(&path).map_err(|why| format!("{plugin}: {why}"))?;
     if content.is_empty() && ["PodSecurity", "PodNodeSelector"].contains(&plugin) {
         tracing::warn!("{}: the file is empty, so {plugin} runs with its defaults", path.display());
         return Ok(None);
     }
     let is_unversioned = plugin_files::UNVERSIONED.iter().any(|(name, _)| *name == plugin);
     let file = if is_unversioned { Untyped::parse_yaml(&content) } else { Untyped::parse(&content) };
-    files::warn(&path, file.iter().flat_map(Untyped::warnings));
+    config_files::warn(&path, file.iter().flat_map(Untyped::warnings));
     Ok(Some(Section { plugin, path, file }))
 }
 
@@ -98,7 +98,7 @@ fn unversioned(path: &Path, file: &Untyped, running: &[&'static str]) -> Option<
         if running.contains(&plugin) {
             sections.push(Section { plugin, path: path.to_owned(), file: Ok(file.clone()) });
         } else {
-            files::warn(
+            config_files::warn(
                 path,
                 [file.warning(key, format!("{plugin} is configured but not enabled; see --enable-admission-plugins"))],
             );

@@ -8,6 +8,7 @@ use std::{
 use apimachinery::{Str, go_text::quote, meta::go_url::GoUrl};
 use authn::webhook;
 use authz::config::AuthorizerType;
+use flags::Parsed;
 use generic_server::pipeline::Anonymous;
 use outbound::KubeconfigWebhook;
 use pki::RequestHeader;
@@ -15,7 +16,6 @@ use registry::features::{FeatureGate, GateState};
 use x509::{Certificate, pem::Pem};
 
 use super::{Authorization, Findings, IdentityProviders, path, values};
-use crate::flags::Parsed;
 
 const HOUR: Duration = Duration::from_secs(3600);
 

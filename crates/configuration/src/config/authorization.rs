@@ -5,13 +5,14 @@ use std::{path::PathBuf, time::Duration};
 use apimachinery::go_text::quote;
 use auth::Verdict;
 use authz::{
-    Conditions, ReviewVersion, SelectorSupport, WebhookSettings,
+    Conditions, ReviewVersion, WebhookSettings,
     config::{self, AuthorizationRules, AuthorizerConfig, AuthorizerType},
 };
+use cel::SelectorSupport;
+use flags::Parsed;
 use registry::features::{FeatureGate, GateState};
 
 use super::{Findings, values};
-use crate::flags::Parsed;
 
 /// Authorization settings.
 #[derive(Clone, Debug)]
@@ -74,7 +75,7 @@ impl Authorization {
             );
         }
         let content = std::fs::read(&path).unwrap_or_default(); // open errors are already reported
-        crate::files::warn_of_skipped(&path, &content);
+        generic_server::config_files::warn_of_skipped(&path, &content);
         let rules = AuthorizationRules { selectors, ..AuthorizationRules::default() };
         let authorizers = config::read(&content, &rules).unwrap_or_else(|why| {
             findings.error(format!("--authorization-config: {}: {why}", path.display()));

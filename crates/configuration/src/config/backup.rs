@@ -6,8 +6,9 @@ use std::{
     time::Duration,
 };
 
+use flags::Parsed;
+
 use super::{Findings, path};
-use crate::flags::Parsed;
 
 /// The backups that a server takes by itself.
 #[derive(Clone, Debug)]

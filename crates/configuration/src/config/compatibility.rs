@@ -1,12 +1,11 @@
 //! The Kubernetes version that the server emulates, and the versions it must stay compatible with.
 
-use registry::features::{DEFAULT, Minor, NEWEST, OLDEST, Versions};
+use apimachinery::compatibility::{DEFAULT, NEWEST};
+use flags::{FlagError, Parsed};
+use registry::features::{Minor, OLDEST, Versions};
 
 use super::Findings;
-use crate::{
-    flags::{FlagError, Parsed},
-    version,
-};
+use crate::version;
 
 /// Reads `--emulated-version` and `--min-compatibility-version`.
 pub(super) fn versions(flags: &Parsed, findings: &mut Findings) -> Versions {

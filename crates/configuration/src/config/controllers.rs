@@ -2,6 +2,7 @@
 
 use std::{path::PathBuf, time::Duration};
 
+use flags::Parsed;
 use kube_core::{
     controllers::{
         authorities::{Authorities, AuthorityFiles},
@@ -11,7 +12,7 @@ use kube_core::{
 };
 
 use super::Findings;
-use crate::flags::{FLAGS, Parsed};
+use crate::flags::FLAGS;
 
 /// The enabled controllers and their settings.
 #[derive(Clone, Debug, Default)]

@@ -1,6 +1,6 @@
 //! Configuration of what the server does about changes of CRDs.
 
-use crate::flags::Parsed;
+use flags::Parsed;
 
 /// The settings for custom resources.
 #[derive(Clone, Debug)]

@@ -1,7 +1,9 @@
 //! Checks that the defaults in the help are true: passing one changes nothing.
 
+use flags::{Flag, ValueKind};
+
 use super::Config;
-use crate::flags::{self, FLAGS, Flag, ValueKind};
+use crate::flags::{self, FLAGS};
 
 /// Flags that make the server read those that depend on them.
 const ENABLING: &[&str] = &[

@@ -15,6 +15,7 @@ use apimachinery::{
     },
     schema::Schema,
 };
+use flags::Parsed;
 use http::Uri;
 use outbound::{
     Identity,
@@ -22,7 +23,6 @@ use outbound::{
 };
 
 use super::Findings;
-use crate::flags::Parsed;
 
 /// The proxy for each configured network; `None` means a direct connection.
 pub type Selections = Vec<(Network, Option<Proxy>)>;
@@ -69,13 +69,15 @@ pub(super) fn selections(flags: &Parsed, findings: &mut Findings) -> Option<Sele
         findings.error(format!("egress-selector-config-file {path} does not exist"));
         return None;
     }
-    let content = crate::files::read(Path::new(&path));
-    let read = content.inspect(|content| crate::files::warn_of_skipped(Path::new(&path), content)).map_err(|why| {
-        format!(
-            "failed to read egress selector config: unable to read egress selector configuration from {} [{why}]",
-            quote(&path)
-        )
-    });
+    let content = generic_server::config_files::read(Path::new(&path));
+    let read = content
+        .inspect(|content| generic_server::config_files::warn_of_skipped(Path::new(&path), content))
+        .map_err(|why| {
+            format!(
+                "failed to read egress selector config: unable to read egress selector configuration from {} [{why}]",
+                quote(&path)
+            )
+        });
     match read.and_then(|content| self::read(&content)) {
         Ok(selections) => selections,
         Err(why) => {
@@ -236,7 +238,7 @@ fn proxy(service: &Value) -> Result<Option<Proxy>, String> {
 }
 
 fn tls(tls: &Value) -> Result<ProxyTls, String> {
-    let read = |key: &str| crate::files::read(Path::new(text(tls, &[key])));
+    let read = |key: &str| generic_server::config_files::read(Path::new(text(tls, &[key])));
     let (certificate, key) = (text(tls, &["clientCert"]), text(tls, &["clientKey"]));
     let unread = |why: String| format!("failed to read key pair {certificate} & {key}, got {why}");
     let identity = Identity {

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use flags::Parsed;
 use registry::{
     features::{GateState, Versions},
     resource::{Emulation, Enablement, Resource},
 };
 
 use super::Findings;
-use crate::flags::Parsed;
 
 /// Resolves `--feature-gates` for the emulated version.
 pub(super) fn gates(flags: &Parsed, versions: Versions, findings: &mut Findings) -> GateState {

@@ -11,11 +11,11 @@ use authn::{
     },
     jwt::Algorithm,
 };
+use flags::Parsed;
 use generic_server::pipeline::Anonymous;
 use registry::features::{FeatureGate, GateState};
 
 use super::Findings;
-use crate::flags::Parsed;
 
 /// The flags that configure a single provider.
 const FLAGS: [&str; 9] = [
@@ -112,7 +112,8 @@ fn in_file(path: &std::path::Path, why: &str) -> String {
 }
 
 fn of_file(path: PathBuf, findings: &mut Findings) -> IdentityProviders {
-    let content = crate::files::read(&path).inspect(|content| crate::files::warn_of_skipped(&path, content));
+    let content = generic_server::config_files::read(&path)
+        .inspect(|content| generic_server::config_files::warn_of_skipped(&path, content));
     let read = content.and_then(|content| match AuthenticationConfiguration::read(&content) {
         Ok(config) => Ok((content, config)),
         Err(why) => Err(why.to_string()),
@@ -181,7 +182,8 @@ fn of_flags(flags: &Parsed, findings: &mut Findings) -> IdentityProviders {
 mod tests {
     use std::ffi::OsString;
 
-    use registry::features::{BINARY, Versions};
+    use apimachinery::compatibility::BINARY;
+    use registry::features::Versions;
 
     use super::*;
 

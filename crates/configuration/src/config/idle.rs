@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use flags::Parsed;
+
 use super::Findings;
-use crate::flags::Parsed;
 
 /// Returns `--idle-exit`, unless it is off.
 pub(crate) fn timeout(flags: &Parsed) -> Option<Duration> {

@@ -1,11 +1,11 @@
 //! Configuration of logging.
 
 use apimachinery::meta::Quantity;
+use flags::Parsed;
 use generic_server::logging::{LogFormat, Logging};
 use registry::features::{FeatureGate, GateState};
 
 use super::{Findings, values};
-use crate::flags::Parsed;
 
 /// The largest buffer for log lines, in bytes. As upstream, a larger size is reduced to it.
 const MAX_BUFFER: i64 = 2 << 30;

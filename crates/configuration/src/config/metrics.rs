@@ -7,11 +7,11 @@ use apimachinery::{
     go_text::quote,
     schema::{Schema, Shape},
 };
+use flags::Parsed;
 use generic_server::metrics::MetricsFilter;
 use registry::features::Minor;
 
 use super::Findings;
-use crate::flags::Parsed;
 
 /// Builds a release's metrics filter from the flags.
 pub(super) fn shown(flags: &Parsed, release: u32, findings: &mut Findings) -> MetricsFilter {
@@ -54,8 +54,9 @@ fn allow(shown: &mut MetricsFilter, key: &str, values: &str, findings: &mut Find
 /// Reads a manifest's key-value pairs.
 fn read(path: &Path) -> Result<Vec<(String, String)>, String> {
     let shape = Schema::of(Shape::Map(Arc::new(Schema::of(Shape::String(Default::default())))));
-    let file = Untyped::parse_yaml(&crate::files::read(path)?).map_err(|why| why.to_string())?.folded(&shape);
-    crate::files::warn(path, file.ignored(&shape));
+    let file =
+        Untyped::parse_yaml(&generic_server::config_files::read(path)?).map_err(|why| why.to_string())?.folded(&shape);
+    generic_server::config_files::warn(path, file.ignored(&shape));
     let document = file.decoded(&shape).map_err(|why| why.to_string())?;
     let members = document.as_object().into_iter().flatten();
     Ok(members.map(|(key, value)| (key.to_string(), value.as_str().unwrap_or_default().to_owned())).collect())

@@ -41,6 +41,7 @@ pub use controllers::Controllers;
 pub use custom_resources::CustomResources;
 pub use early_log::collect as collect_warnings;
 pub use egress::Selections as EgressSelections;
+use flags::Parsed;
 pub use generic_server::{
     logging::{LogFormat, Logging},
     options::{Audit, AuditLog, AuditWebhook, Encryption},
@@ -64,7 +65,7 @@ pub use storage::{Etcd, Override, Storage};
 pub use watch_cache::WatchCache;
 
 pub use crate::data_dir::of as data_dir;
-use crate::{flags::Parsed, record::Record};
+use crate::record::Record;
 
 /// The server configuration.
 #[derive(Clone, Debug)]

@@ -2,12 +2,12 @@
 
 use std::{net::IpAddr, num::NonZeroU64, path::PathBuf, time::Duration};
 
+use flags::Parsed;
 use generic_server::transport::CertificateFiles;
 use kube_core::allocators::Reconciler;
 use registry::features::{FeatureGate, GateState};
 
 use super::{Cidr, Findings};
-use crate::flags::Parsed;
 
 /// Host bits of the smallest network with room for services (same as upstream).
 const SMALLEST_FREE_BITS: u8 = 2;

@@ -5,10 +5,10 @@ use std::{
     path::PathBuf,
 };
 
+use flags::Parsed;
 use registry::features::{FeatureGate, GateState};
 
 use super::Findings;
-use crate::flags::Parsed;
 
 const GATE: FeatureGate = FeatureGate::UnknownVersionInteroperabilityProxy;
 

@@ -7,10 +7,10 @@ use apimachinery::{
     config::{Untyped, field, flag, int32, list, object, root, text, texts},
     schema::{IntFormat, Schema, Shape, builtin},
 };
+use generic_server::config_files;
 use kube_core::admission::PluginOptions;
 
 use super::admission_file::Section;
-use crate::files;
 
 /// How upstream decodes a configuration.
 #[derive(Clone, Copy)]
@@ -65,7 +65,7 @@ pub(super) fn configure(section: &Section, settings: &mut PluginOptions) -> Resu
     let mut config = if matches!(decoding, Decoding::Strict) {
         file.shaped(&shape).map_err(|why| why.to_string())?
     } else {
-        files::warn(&section.path, file.dropped(&shape));
+        config_files::warn(&section.path, file.dropped(&shape));
         match *name {
             "PodNodeSelector" => usable_selectors(section, &file),
             _ => file.decoded(&shape).map_err(|why| why.to_string())?,
@@ -78,7 +78,7 @@ pub(super) fn configure(section: &Section, settings: &mut PluginOptions) -> Resu
 
 /// Returns PodNodeSelector's configuration without the entries that are not strings, which upstream skips too.
 fn usable_selectors(section: &Section, file: &Untyped) -> Value {
-    let warn = |path: &str, cause: String| files::warn(&section.path, [file.warning(path, cause)]);
+    let warn = |path: &str, cause: String| config_files::warn(&section.path, [file.warning(path, cause)]);
     let mut config = Value::object();
     let Some(selectors) = file.document.get(SELECTORS).and_then(Value::as_object) else {
         warn(SELECTORS, format!("{SELECTORS} is missing or not a map, so PodNodeSelector has no selectors"));

@@ -1,9 +1,10 @@
 //! Configuration of `--read-only`, which takes the flags of a live server and must not disturb it.
 
+use flags::Parsed;
 use kube_core::controllers::selection::Selection;
 
 use super::{Config, Findings};
-use crate::{flags::Parsed, record::Record};
+use crate::record::Record;
 
 /// The flags whose settings [`Config::into_read_only`] drops.
 const IGNORED: [&str; 10] = [

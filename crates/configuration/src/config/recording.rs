@@ -2,8 +2,9 @@
 
 use std::path::PathBuf;
 
+use flags::Parsed;
+
 use super::{Simulation, path};
-use crate::flags::Parsed;
 
 /// The records that a server keeps.
 #[derive(Clone, Debug)]

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use flags::Parsed;
 use generic_server::{options::RequestOptions, pipeline::Cors};
 
 use super::{Findings, values};
-use crate::flags::Parsed;
 
 /// Limits and headers of requests.
 #[derive(Clone, Debug)]

@@ -3,13 +3,13 @@
 use std::{net::IpAddr, path::PathBuf};
 
 use apimachinery::meta::names;
+use flags::Parsed;
 use generic_server::transport::{
     BindOptions, CertificateFiles, ConnectionOptions, ShutdownOptions, SniCertificate, known_cipher_suites,
 };
 use http::{HeaderValue, header};
 
 use super::{Findings, Requests, values};
-use crate::flags::Parsed;
 
 /// Cipher suites that Go supports but this server does not. They are accepted and ignored.
 const WEAK_SUITES: [&str; 16] = [

@@ -2,8 +2,9 @@
 
 use std::path::PathBuf;
 
+use flags::Parsed;
+
 use super::path;
-use crate::flags::Parsed;
 
 /// The settings for simulated nodes.
 #[derive(Clone, Debug)]

@@ -3,10 +3,10 @@
 use std::{path::PathBuf, time::Duration};
 
 use apimachinery::go_text::quote;
+use flags::Parsed;
 use generic_server::transport::CertificateFiles;
 
 use super::{Encryption, Findings, WatchCache, values};
-use crate::flags::Parsed;
 
 /// Storage settings.
 #[derive(Clone, Debug)]

@@ -3,9 +3,8 @@
 
 use std::collections::BTreeMap;
 
+use flags::Parsed;
 use registry::resource::Resource;
-
-use crate::flags::Parsed;
 
 /// `--watch-cache` and `--watch-cache-sizes`.
 #[derive(Clone, Debug)]

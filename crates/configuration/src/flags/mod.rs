@@ -8,8 +8,7 @@ mod variable;
 
 use std::ffi::OsString;
 
-use flags::Parser;
-pub use flags::{Flag, FlagError, Parsed, ValueKind, width, wrap};
+use flags::{Flag, FlagError, Parsed, Parser};
 pub use help::{entry, help, sections, value_lines};
 pub use table::FLAGS;
 pub use variable::{AddedFlags, VARIABLE};

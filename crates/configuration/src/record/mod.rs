@@ -14,6 +14,7 @@ use std::{
     path::{Component, Path, PathBuf},
 };
 
+use flags::Parsed;
 use serde::{Deserialize, Serialize};
 
 pub use self::{
@@ -22,7 +23,7 @@ pub use self::{
 };
 use crate::{
     data_dir,
-    flags::{self, FLAGS, Parsed},
+    flags::{self, FLAGS},
 };
 
 /// The record's name in the data directory.

@@ -2,8 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
+use flags::{Parsed, ValueKind};
+
 use super::ENCRYPTION;
-use crate::flags::{FLAGS, Parsed, ValueKind};
+use crate::flags::FLAGS;
 
 const SNI: &str = "tls-sni-cert-key";
 /// The flags that name a file for the server to read, beside those that end in `file`.

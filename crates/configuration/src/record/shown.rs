@@ -3,7 +3,9 @@
 
 use std::{collections::BTreeMap, path::PathBuf};
 
-use crate::flags::{self, FLAGS, Parsed, ValueKind};
+use flags::{Parsed, ValueKind};
+
+use crate::flags::{self, FLAGS};
 
 /// Returns the flags in this form.
 pub(super) fn of(flags: &Parsed) -> BTreeMap<String, String> {

@@ -2,8 +2,9 @@
 
 use std::ffi::OsString;
 
+use flags::{Flag, ValueKind};
+
 use super::*;
-use crate::flags::{Flag, ValueKind};
 
 /// Returns awkward values of a flag. The first is valid for a legacy record too.
 pub(crate) fn samples(flag: &Flag) -> Vec<&'static str> {

@@ -9,13 +9,14 @@ use apimachinery::{
     object,
 };
 use aws_lc_rs::digest::{SHA256, digest};
+use generic_server::pipeline::client::segment;
 use prometheus::{HistogramOpts, HistogramVec, IntCounterVec, Opts, Registry, exponential_buckets};
 use registry::Lister;
 use storage::cache::{CacheEntry, Object, ReadAt};
 use tokio::time::Instant;
 
 use crate::{
-    client::{Client, Deletion, segment},
+    client::{Client, Deletion},
     context::ControllerContext,
     families::Families,
     follow::follow,

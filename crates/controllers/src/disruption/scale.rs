@@ -7,8 +7,14 @@ use apimachinery::{
     go_text::quote,
     meta::{GrRef, GvrRef, Meta, OwnerReference},
 };
+use generic_server::pipeline::client::segment;
 
-use crate::{client::segment, context::ControllerContext, kinds::collection, objects, objects::Key, remote};
+use crate::{
+    context::ControllerContext,
+    kinds::collection,
+    objects::{self, Key},
+    remote,
+};
 
 /// The total scale of all controllers.
 #[derive(Debug, Default)]

@@ -10,6 +10,7 @@ use apimachinery::{
     meta::{GrRef, Meta, Timestamp, status::Status},
     object,
 };
+use generic_server::pipeline::client::segment;
 use storage::cache::Object;
 
 use super::{
@@ -21,13 +22,11 @@ use super::{
     trigger_time::{self, TriggerTimes},
 };
 use crate::{
-    client::segment,
     context::ControllerContext,
     events::{About, Events},
     follow::follow,
     kinds::collection,
-    objects,
-    objects::Key,
+    objects::{self, Key},
     per_namespace::is_terminating,
     ready::Ready,
     workqueue::{Backoff, Outcome, Queue},

@@ -13,7 +13,7 @@ use apimachinery::{
     json::scan,
     meta::{GrRef, GvrRef, status::Status},
 };
-use generic_server::table::Lookup;
+use generic_server::{pipeline::client::segment, table::Lookup};
 use registry::Lister;
 use storage::cache::{CacheEntry, ReadAt};
 use tokio::time::Instant;
@@ -26,7 +26,7 @@ use super::{
     warnings::{Warnings, shown},
 };
 use crate::{
-    client::{Client, segment},
+    client::Client,
     context::ControllerContext,
     kinds::{Kinds, StoredKind, collection},
     remote,

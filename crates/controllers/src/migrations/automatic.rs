@@ -21,14 +21,14 @@ use std::{
 use apiextensions::impact::{StoredPages, decode_stored};
 use apimachinery::{
     Str, Value,
+    fields::items,
     json::{self, scan},
     meta::{GrRef, Meta, status::Status},
     object,
 };
 use auth::User;
 use futures_util::future::join_all;
-use generic_server::{offload, table::Lookup};
-use registry::fields::items;
+use generic_server::{offload, pipeline::client::segment, table::Lookup};
 use storage::cache::Object;
 use thread_safe::lock;
 use tokio::{
@@ -39,7 +39,7 @@ use tokio::{
 use self::{late_writes::LateWrites, pass::Pass};
 use super::{NAME, definition};
 use crate::{
-    client::{Client, segment},
+    client::Client,
     context::ControllerContext,
     follow::follow,
     kinds::StoredKind,

@@ -8,10 +8,11 @@ use apimachinery::{
     object,
 };
 use bytes::Bytes;
+use generic_server::pipeline::client::segment;
 use http::Method;
 
 use super::Resource;
-use crate::{client::segment, context::ControllerContext};
+use crate::context::ControllerContext;
 
 const MANAGER: &str = "migration-runner-controller";
 const MIGRATING: &str = "StorageMigrating";

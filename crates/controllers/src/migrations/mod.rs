@@ -17,11 +17,10 @@ use apimachinery::{
     json::scan,
     meta::{GrRef, Meta, Timestamp, status::Status},
 };
-use generic_server::table::Lookup;
+use generic_server::{pipeline::client::segment, table::Lookup};
 use storage::cache::{CacheEntry, Object};
 
 use crate::{
-    client::segment,
     context::ControllerContext,
     follow::follow,
     objects::written,

@@ -20,14 +20,14 @@ use apimachinery::{
 use conditions::Conditions;
 use content::{Content, Deleted};
 use delay::Delays;
-use generic_server::table::Lookup;
+use generic_server::{pipeline::client::segment, table::Lookup};
 use registry::{features::FeatureGate, read_error};
 use remaining::Watchers;
 use storage::cache::{Object, ReadAt};
 use tokio::time::Instant;
 
 use crate::{
-    client::{Client, segment},
+    client::Client,
     context::ControllerContext,
     follow::follow,
     kinds::StoredKind,

@@ -16,7 +16,7 @@ use std::{
 use apimachinery::{Value, go_text::io_error};
 use bytes::Bytes;
 use http::{Request, Response};
-pub use net::{Dial, Stream};
+use net::{Dial, Stream};
 use tokio::net::UnixStream;
 use tokio_rustls::TlsConnector;
 use x509::PeerName;

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-pub use apimachinery::compatibility::{BINARY, DEFAULT, NEWEST};
+use apimachinery::compatibility::{BINARY, DEFAULT, NEWEST};
 
 /// The oldest minor version that this server can emulate or stay compatible with.
 pub const OLDEST: u32 = BINARY - 3;

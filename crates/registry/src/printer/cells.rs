@@ -5,7 +5,8 @@ use apimachinery::{
     meta::{TimeForm, Timestamp},
 };
 
-pub use crate::fields::{condition, flag, holds, int, items};
+pub use crate::fields::{condition, holds};
+pub use apimachinery::fields::{flag, int, items};
 
 /// The placeholder for an unset field.
 pub const NONE: &str = "<none>";

@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use apimachinery::{
+    compatibility::{BINARY, DEFAULT},
     go_text::quote,
     meta::{GroupVersion, GroupVersionResource, GvrRef},
 };
 
 use super::{Resource, emulation::Emulated, registered_in};
-use crate::features::{BINARY, DEFAULT};
 
 /// A class of versions: its key and membership predicate.
 type Class = (&'static str, fn(&str) -> bool);

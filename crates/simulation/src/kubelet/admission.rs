@@ -3,10 +3,10 @@
 
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
-use apimachinery::{Str, Value, go_text::quote, meta::Meta};
+use apimachinery::{Str, Value, fields::items, go_text::quote, meta::Meta};
 use controllers::framework::objects::Key;
 use kube_core::simulated::condition;
-use registry::{Lister, fields::items};
+use registry::Lister;
 use storage::cache::Object;
 use tokio::time::Instant;
 

@@ -2,8 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use apimachinery::{Value, meta::Quantity};
-use registry::fields::items;
+use apimachinery::{Value, fields::items, meta::Quantity};
 
 use super::spec::{PodSpec, Refusal, unknown_port};
 use crate::{events::NOT_ENFORCED, volumes::size};

@@ -4,11 +4,11 @@ use std::time::{Duration, SystemTime};
 
 use apimachinery::{
     Value,
+    fields::{flag, int, items},
     go_text::quote,
     meta::{GoDuration, Meta, TimeForm, Timestamp},
     object,
 };
-use registry::fields::{flag, int, items};
 
 use super::{dependencies::Missing, local::Program, spec};
 use crate::{annotations::Behavior, controller::time_at, rules::Rules};

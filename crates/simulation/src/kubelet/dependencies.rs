@@ -4,12 +4,12 @@ use std::{collections::HashMap, sync::Mutex};
 
 use apimachinery::{
     Str, Value,
+    fields::{flag, items},
     go_text::quote,
     json::scan,
     meta::{Meta, status::Status},
 };
 use controllers::framework::{ControllerContext, objects::Key};
-use registry::fields::{flag, items};
 use thread_safe::lock;
 
 use super::{

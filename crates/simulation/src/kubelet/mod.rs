@@ -22,6 +22,7 @@ use admission::Admission;
 use apimachinery::{
     Str, Value,
     codec::json,
+    fields::items,
     json::scan,
     meta::{Meta, TimeForm, Timestamp, status::Status},
     object,
@@ -36,7 +37,7 @@ use http::Method;
 use kube_core::simulated::is_simulated;
 use local::Programs;
 use mounts::Holders;
-use registry::{Lister, fields::items};
+use registry::Lister;
 use spec::PodSpec;
 use status::Host;
 use storage::cache::Object;

@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, HashMap};
 
 use apimachinery::{
     Str, Value,
+    fields::items,
     go_text::quote,
     meta::{Meta, status::Status},
 };
 use controllers::framework::{ControllerContext, objects::Key};
-use registry::fields::items;
 
 use super::spec::{PodSpec, Refusal, name};
 use crate::{

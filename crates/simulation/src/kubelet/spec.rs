@@ -4,11 +4,11 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 
 use apimachinery::{
     Value,
+    fields::items,
     go_text::quote,
     meta::{Meta, Quantity},
 };
 use kube_core::simulated::pod_requests;
-use registry::fields::items;
 
 use super::images::invalid_name;
 

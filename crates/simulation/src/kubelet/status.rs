@@ -2,9 +2,13 @@
 
 use std::{collections::HashMap, net::IpAddr, time::Duration};
 
-use apimachinery::{Value, array, meta::Meta, object};
+use apimachinery::{
+    Value, array,
+    fields::{flag, int, items},
+    meta::Meta,
+    object,
+};
 use kube_core::simulated::{condition, put_condition};
-use registry::fields::{flag, int, items};
 
 use super::containers::{Clock, KILLED, Report, Role, Step, has_completed, is, untouched};
 use crate::{

@@ -2,9 +2,8 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use apimachinery::{Value, base64, meta::Meta};
+use apimachinery::{Value, base64, fields::items, meta::Meta};
 use controllers::framework::ControllerContext;
-use registry::fields::items;
 
 use super::spec::name;
 use crate::controller::peek;

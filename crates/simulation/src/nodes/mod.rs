@@ -10,6 +10,7 @@ use std::{
 
 use apimachinery::{
     Str, Value, array,
+    fields::items,
     meta::{GvrRef, Meta, TimeForm, Timestamp, status::Status},
     object,
 };
@@ -22,7 +23,7 @@ use kube_core::{
     leader_election::NAMESPACE,
     simulated::{NODE_PREFIX, is_numbered, is_simulated, node_number},
 };
-use registry::{Lister, fields::items};
+use registry::Lister;
 use status::{NOT_READY, new_node, reported};
 pub(crate) use status::{address_of, condition_taints, is_ready};
 use storage::cache::Object;

@@ -5,11 +5,11 @@ use std::net::IpAddr;
 use apimachinery::{
     Value, array,
     compatibility::{release, version_of},
+    fields::items,
     meta::{Meta, Quantity, TimeForm, Timestamp},
     object,
 };
 use kube_core::simulated::{NODE_LABEL, condition, provider_id, put_condition};
-use registry::fields::items;
 
 use crate::{addresses, annotations::Behavior, controller::new_condition};
 

@@ -1,8 +1,12 @@
 //! The rules about a pod's claims: where their volumes are, or can be made, and how many a node can attach.
 
-use apimachinery::{Str, Value, go_text::quote, meta::Meta};
+use apimachinery::{
+    Str, Value,
+    fields::{flag, items},
+    go_text::quote,
+    meta::Meta,
+};
 use controllers::framework::{ControllerContext, objects::Key};
-use registry::fields::{flag, items};
 use storage::cache::Object;
 
 use super::{

@@ -5,10 +5,14 @@ use std::{
     hash::Hash,
 };
 
-use apimachinery::{Str, Value, meta::Meta, object};
+use apimachinery::{
+    Str, Value,
+    fields::{flag, items},
+    meta::Meta,
+    object,
+};
 use controllers::framework::objects::Key;
 use kube_core::simulated::amounts_in;
-use registry::fields::{flag, items};
 use storage::cache::Labels;
 
 use super::shape::{Amounts, Disk, HostPort, Shape, amounts};

@@ -4,10 +4,10 @@ use std::{cell::LazyCell, cmp::Reverse};
 
 use apimachinery::{
     Str, Value,
+    fields::int,
     meta::{LabelSelector, Meta},
 };
 use controllers::framework::ControllerContext;
-use registry::fields::int;
 
 use super::{
     cluster::{Host, Pod},

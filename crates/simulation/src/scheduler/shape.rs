@@ -8,11 +8,11 @@ use std::{
 use apimachinery::{
     Str, Value,
     codec::json,
+    fields::{flag, int, items, shared_text},
     meta::{LabelSelector, Meta, Quantity},
     object,
 };
 use kube_core::simulated::{amounts_in, pod_requests};
-use registry::fields::{flag, int, items, shared_text};
 use storage::cache::Labels;
 
 use crate::{

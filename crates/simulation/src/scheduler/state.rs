@@ -7,10 +7,9 @@ use std::{
     time::Duration,
 };
 
-use apimachinery::{Str, json::scan, meta::Meta};
+use apimachinery::{Str, fields::items, json::scan, meta::Meta};
 use controllers::framework::{ControllerContext, objects::Key};
 use kube_core::simulated::is_simulated;
-use registry::fields::items;
 use storage::cache::Object;
 
 use super::{

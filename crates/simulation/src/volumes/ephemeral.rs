@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use apimachinery::{
     Value, array,
+    fields::items,
     meta::{Meta, status::Status},
     object,
 };
 use controllers::framework::{Backoff, ControllerContext, Events, Outcome, Queue, Ready, collection, objects::Key};
-use registry::fields::items;
 
 use super::{CLAIMS, claims_of, not_owner};
 use crate::{

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use apimachinery::{
     Str, Value,
+    fields::items,
     go_text::quote,
     meta::{GvrRef, LabelSelector, Meta, Quantity},
     object,
@@ -17,7 +18,7 @@ pub(crate) use binder::run as bind;
 use controllers::framework::ControllerContext;
 pub(crate) use ephemeral::run as make_ephemeral_claims;
 pub(crate) use provisioner::run as provision;
-use registry::{Lister, fields::items};
+use registry::Lister;
 
 use crate::controller::{part, peek};
 

@@ -2,8 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use apimachinery::{Map, Value, array, meta::GroupKind, object};
-use registry::fields::{flag, items};
+use apimachinery::{
+    Map, Value, array,
+    fields::{flag, items},
+    meta::GroupKind,
+    object,
+};
 
 const PRESERVE: &str = "x-kubernetes-preserve-unknown-fields";
 const INT_OR_STRING: &str = "x-kubernetes-int-or-string";

@@ -6,6 +6,7 @@ use admission::RestMapper;
 use apimachinery::{
     Str, Value,
     codec::json,
+    fields::items,
     meta::{GroupKind, GroupVersionKind, GvrRef, Meta, Status},
 };
 use auth::User;
@@ -19,7 +20,7 @@ use generic_server::{
     table::{Lookup, TableEntry, confirm},
 };
 use http::{Method, header::CONTENT_TYPE};
-use registry::{Lister, Listers, Write, decode, fields::items, options::WriteOptions, resource::Resource};
+use registry::{Lister, Listers, Write, decode, options::WriteOptions, resource::Resource};
 use storage::{Expect, KeyValue, Store};
 
 use super::collector::{ADMITTED, Collector, Notes};

@@ -4,11 +4,11 @@ use std::collections::{BTreeSet, HashSet};
 
 use apimachinery::{
     Str, Value,
+    fields::items,
     meta::{GroupVersionKind, LabelSelector, Meta, Status, kind_of},
     object,
     value::Content,
 };
-use registry::fields::items;
 
 use super::{
     cluster::{Cluster, list},

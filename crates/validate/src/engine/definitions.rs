@@ -3,12 +3,12 @@
 use apiextensions::impact::{CrdChange, Effect, EffectKind, lost_fields};
 use apimachinery::{
     Value,
+    fields::items,
     go_text::quote,
     meta::{FieldError, GroupKind, Meta, Status, kind_of, refusal::CauseRecorder},
     object,
 };
 use registry::{
-    fields::items,
     findings_of_new,
     resource::{Converter, Resource, WriteContext},
 };

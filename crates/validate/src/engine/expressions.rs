@@ -4,11 +4,10 @@ use std::collections::{HashMap, HashSet};
 
 use apimachinery::{
     Str, Value,
-    fields::text,
+    fields::{items, text},
     json,
     meta::{Meta, kind_of, refusal::RefusalCause},
 };
-use registry::fields::items;
 
 use super::{
     cause::{Cause, Found},

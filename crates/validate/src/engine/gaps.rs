@@ -4,9 +4,10 @@ use std::collections::HashMap;
 
 use apimachinery::{
     Value,
+    fields::items,
     meta::{GroupKind, Meta, kind_of},
 };
-use registry::{fields::items, resource::Resource};
+use registry::resource::Resource;
 
 use super::{
     findings::unchecked,

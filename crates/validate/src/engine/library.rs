@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use apimachinery::{
     Str, Value,
     config::nearest,
+    fields::items,
     meta::{GroupKind, GroupVersionKind, Meta, Status, kind_of},
 };
-use registry::fields::items;
 
 use super::{
     Session,

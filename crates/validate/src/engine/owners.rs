@@ -1,7 +1,6 @@
 //! What the marks of Helm, Argo CD and Flux on an object say about how it is sent.
 
-use apimachinery::{Value, meta::Meta};
-use registry::fields::items;
+use apimachinery::{Value, fields::items, meta::Meta};
 
 use crate::document::ApplyMode;
 

@@ -2,8 +2,7 @@
 
 use std::collections::HashSet;
 
-use apimachinery::{Value, meta::Meta};
-use registry::fields::items;
+use apimachinery::{Value, fields::items, meta::Meta};
 
 use super::{
     STAND_IN_UID,

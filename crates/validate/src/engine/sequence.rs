@@ -4,9 +4,9 @@ use std::collections::HashSet;
 
 use apimachinery::{
     Value,
+    fields::items,
     meta::{Meta, kind_of},
 };
-use registry::fields::items;
 
 use super::order::{Parameters, Stage, defined_kind};
 

@@ -8,6 +8,7 @@ use std::{
 
 use apimachinery::{
     Value, array,
+    fields::items,
     meta::{
         GroupVersionKind, Meta, Status,
         ip::{Cidr, parse_sloppy},
@@ -15,7 +16,7 @@ use apimachinery::{
     },
     object,
 };
-use registry::{Registry, fields::items};
+use registry::Registry;
 
 use super::cluster::Cluster;
 

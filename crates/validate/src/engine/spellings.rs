@@ -4,10 +4,9 @@ use std::{cmp::Reverse, collections::HashMap};
 
 use apimachinery::{
     Str, Value,
-    fields::text,
+    fields::{items, text},
     meta::{GroupKind, GroupVersionKind},
 };
-use registry::fields::items;
 
 use super::unserved::is_custom;
 use crate::catalogue::Schemas;

@@ -4,11 +4,11 @@ use std::collections::HashSet;
 
 use apimachinery::{
     Str, Value,
+    fields::{flag, int, items},
     meta::{Meta, kind_of},
 };
 use auth::User;
 use kube_core::workload_pods as pods;
-use registry::fields::{flag, int, items};
 
 /// Stands for the hash of a template, with its usual length.
 const HASH: &str = "bcdfghjklm";

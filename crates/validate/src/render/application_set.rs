@@ -5,8 +5,12 @@ use std::{
     path::Path,
 };
 
-use apimachinery::{Map, Value, json, meta::selector::LabelSelector};
-use registry::fields::{flag, items, text};
+use apimachinery::{
+    Map, Value,
+    fields::{flag, items, text},
+    json,
+    meta::selector::LabelSelector,
+};
 
 use super::{
     argo,

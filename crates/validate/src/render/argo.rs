@@ -5,8 +5,14 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use apimachinery::{Value, config::redact_urls, meta::Meta, object, patch::merge};
-use registry::fields::{items, text};
+use apimachinery::{
+    Value,
+    config::redact_urls,
+    fields::{items, text},
+    meta::Meta,
+    object,
+    patch::merge,
+};
 
 use super::{
     Request,

@@ -5,8 +5,14 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use apimachinery::{Value, config::redact_urls, json, meta::Meta, object};
-use registry::fields::{flag, items, text};
+use apimachinery::{
+    Value,
+    config::redact_urls,
+    fields::{flag, items, text},
+    json,
+    meta::Meta,
+    object,
+};
 
 use super::{
     application_set::MAX_FILLED,

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use apimachinery::{Value, codec::yaml};
-use registry::{
-    features::Versions,
+use apimachinery::{
+    Value,
+    codec::yaml,
     fields::{items, text},
 };
+use registry::features::Versions;
 
 pub(super) type Apis = BTreeSet<String>;
 

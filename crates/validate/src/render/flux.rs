@@ -2,8 +2,13 @@
 
 use std::path::{Path, PathBuf};
 
-use apimachinery::{Value, json, meta::Meta, object};
-use registry::fields::{flag, items, text};
+use apimachinery::{
+    Value,
+    fields::{flag, items, text},
+    json,
+    meta::Meta,
+    object,
+};
 
 use super::{
     build::finding,

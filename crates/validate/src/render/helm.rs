@@ -7,8 +7,11 @@ use std::{
     process::Command,
 };
 
-use apimachinery::{Value, json};
-use registry::fields::{items, text};
+use apimachinery::{
+    Value,
+    fields::{items, text},
+    json,
+};
 
 use super::{
     Request,

@@ -40,8 +40,11 @@ use std::{
     sync::Arc,
 };
 
-use apimachinery::{Value, meta::Meta};
-use registry::fields::{flag, text};
+use apimachinery::{
+    Value,
+    fields::{flag, text},
+    meta::Meta,
+};
 
 use self::{
     build::Builder,

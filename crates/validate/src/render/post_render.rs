@@ -2,8 +2,14 @@
 
 use std::{collections::HashSet, fs, io, path::Path, process::Command};
 
-use apimachinery::{Value, array, codec::yaml, json, meta::Meta, object};
-use registry::fields::{items, text};
+use apimachinery::{
+    Value, array,
+    codec::yaml,
+    fields::{items, text},
+    json,
+    meta::Meta,
+    object,
+};
 
 use super::{build::take_origin, kustomize, renderer::Renderer, unit::picked};
 

@@ -5,8 +5,11 @@
 
 use std::collections::BTreeSet;
 
-use apimachinery::{Map, Value, base64, codec::yaml};
-use registry::fields::{flag, items, text};
+use apimachinery::{
+    Map, Value, base64,
+    codec::yaml,
+    fields::{flag, items, text},
+};
 
 use super::build::finding;
 use crate::{

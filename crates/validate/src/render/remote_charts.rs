@@ -15,9 +15,12 @@ use std::{
     },
 };
 
-use apimachinery::{Value, config::redact_urls, fields::text};
+use apimachinery::{
+    Value,
+    config::redact_urls,
+    fields::{flag, text},
+};
 use flate2::read::MultiGzDecoder;
-use registry::fields::flag;
 
 use super::{
     chart_copy::{MAX_BYTES, MAX_FILES},

@@ -242,7 +242,7 @@ pub(super) fn parts(boundary: &Boundary, unit: &Unit) -> BTreeMap<PathBuf, Role>
             release.files.iter().chain([&unit.directory]).map(|path| (Role::Data, path.clone())).collect()
         }
         Method::Kustomize { resources, edits } => {
-            let components = registry::fields::items(edits, &["components"]).iter();
+            let components = apimachinery::fields::items(edits, &["components"]).iter();
             let components = components.filter_map(|path| unit.directory.join(path.as_str()?).canonicalize().ok());
             resources.iter().cloned().chain(components).map(|path| (Role::Resource, path)).collect()
         }

@@ -2,8 +2,8 @@
 
 use std::{collections::HashMap, sync::Arc};
 
-use apimachinery::{Str, Value, codec::json, meta::GroupVersion, object, schema::builtin};
-use registry::features::{BINARY, Minor};
+use apimachinery::{Str, Value, codec::json, compatibility::BINARY, meta::GroupVersion, object, schema::builtin};
+use registry::features::Minor;
 
 use super::{Encoding, Local, Merged, RemoteSpec};
 use crate::Piece;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use apimachinery::{
     Str, Value, array,
     codec::json,
+    compatibility::BINARY,
     meta::{GroupVersion, GroupVersionKind},
     object,
     request::Verbs,
@@ -16,7 +17,7 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use http_body_util::BodyExt as _;
 use registry::{
-    features::{BINARY, Minor},
+    features::Minor,
     resource::{Availability, Resource, SelectableField, Strategy, Subresource, SubresourceKind, UnknownField},
 };
 

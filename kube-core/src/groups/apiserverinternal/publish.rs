@@ -10,11 +10,13 @@ use apimachinery::{
     schema::builtin::Scheme,
 };
 use generic_server::{
-    discovery::compare_versions,
     server::{Builder, GenericServer, ServerScope},
     tasks::{Task, TaskResult},
 };
-use registry::{Registry, resource::Resource};
+use registry::{
+    Registry,
+    resource::{Resource, compare_versions},
+};
 
 use super::{
     precondition::{Precondition, name_of},

@@ -24,9 +24,8 @@ use http::StatusCode;
 use kubelet::Kubelets;
 use log::Logs;
 pub use metrics::StreamMetrics;
-use outbound::{
-    ClientError, HttpsClient, Identity, ReloadingClient, Trust, client_through, egress::Dial, plain_client,
-};
+use net::Dial;
+use outbound::{ClientError, HttpsClient, Identity, ReloadingClient, Trust, client_through, plain_client};
 use proxy::{Proxied, Proxy};
 use registry::{Lister, Registries, Registry, Write, options::WriteOptions};
 use stream::{Stream, Streamed};

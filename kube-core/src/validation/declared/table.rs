@@ -182,7 +182,7 @@ mod tests {
 
     #[test]
     fn tables_name_built_in_fields() {
-        assert_eq!(RELEASES.last().map(|(minor, ..)| *minor), Some(registry::features::NEWEST));
+        assert_eq!(RELEASES.last().map(|(minor, ..)| *minor), Some(apimachinery::compatibility::NEWEST));
         for (minor, ..) in &RELEASES {
             for (name, members) in &Table::of_release(*minor).0 {
                 let object = builtin::schema(builtin::by_name(name).expect(name)).as_object().expect(name);

@@ -56,7 +56,8 @@ impl Samples {
             object.set(&[key], inner(item, key));
         } else if let Some(fields) = of.get("fields").and_then(Value::as_object) {
             for (name, field) in fields.iter() {
-                let is_known = field.get("since").and_then(Value::as_i64) <= Some(registry::features::DEFAULT.into());
+                let is_known =
+                    field.get("since").and_then(Value::as_i64) <= Some(apimachinery::compatibility::DEFAULT.into());
                 if is_known && pick(hash(seed ^ 1, name.as_bytes()), 8) < eighths {
                     object.set(&[name.as_str()], inner(field, name));
                 }

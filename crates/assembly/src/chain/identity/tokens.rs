@@ -63,7 +63,7 @@ fn static_tokens(config: &Config, cancel: &CancellationToken) -> Result<Option<A
     let named = path.clone();
     let decode = move |content: &[u8]| {
         let (text, malformed) = text::decode(content);
-        configuration::files::warn(&named, malformed);
+        generic_server::config_files::warn(&named, malformed);
         text
     };
     let audiences = texts(&config.authentication.service_accounts.audiences).into();
@@ -106,7 +106,7 @@ fn issuers(
         let (current, first) = (issuers.clone(), providers.config.clone());
         let file = path.clone();
         let reload = move |content: Vec<u8>| {
-            configuration::files::warn_of_skipped(&file, &content);
+            generic_server::config_files::warn_of_skipped(&file, &content);
             replace(current.clone(), first.clone(), rules.clone(), content)
         };
         let followed = Followed::new("authentication configuration", path.clone(), content.clone());

@@ -131,7 +131,7 @@ impl<'a> LeftBehind<'a> {
         let mut own = self.generated_authorities();
         let mut name = "apiserver-".to_owned();
         if own.is_empty() {
-            name = kube_core::server_name(configuration::host::name());
+            name = kube_core::server_name(platform::host::name());
         } else {
             // They may have been replaced since the last start.
             own.extend(backup::recorded_authorities(&self.data_dir));

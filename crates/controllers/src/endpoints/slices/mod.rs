@@ -19,6 +19,7 @@ use apimachinery::{
     json::scan,
     meta::{GrRef, ip::Family, status::Status},
 };
+use generic_server::pipeline::client::segment;
 use metrics::Metrics;
 pub(super) use metrics::{Totals, counter, counts, registered};
 use reconcile::Plan;
@@ -35,13 +36,12 @@ use super::{
     trigger_time::{self, TriggerTimes},
 };
 use crate::{
-    client::{Client, Deletion, segment},
+    client::{Client, Deletion},
     context::ControllerContext,
     events::{About, Events},
     follow::follow,
     kinds::collection,
-    objects,
-    objects::Key,
+    objects::{self, Key},
     per_namespace::is_terminating,
     ready::Ready,
     workqueue::{Backoff, Outcome, Queue},

@@ -10,9 +10,9 @@ use std::{
 };
 
 use apiextensions::impact::decode_stored;
-use apimachinery::{Str, Value, json::scan, meta::kind_of};
+use apimachinery::{Str, Value, fields::items, json::scan, meta::kind_of};
 use generic_server::offload;
-use registry::{Lister, fields::items};
+use registry::Lister;
 use tokio::task::JoinSet;
 
 use crate::follow::Changes;

@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use apimachinery::{
     Str, Value,
+    fields::items,
     meta::status::Status,
     patch::apply::{ConvertError, MovedManagers, Versions},
     schema::{self, Schema},
 };
 use registry::{
     Lister,
-    fields::items,
     resource::{Converter, Resource},
 };
 use tokio::sync::{mpsc, oneshot};

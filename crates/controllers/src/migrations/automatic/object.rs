@@ -9,13 +9,13 @@ use apimachinery::{
     patch::apply::MovedManagers,
     schema,
 };
-use generic_server::offload;
+use generic_server::{offload, pipeline::client::segment};
 use registry::resource::{Converter, Resource};
 use storage::KeyValue;
 
 use super::managers;
 use crate::{
-    client::{Client, segment},
+    client::Client,
     kinds::{StoredKind, collection},
 };
 

@@ -1,7 +1,9 @@
 //! Tests setting feature gates.
 
+use apimachinery::compatibility::BINARY;
+
 use super::*;
-use crate::features::{BINARY, OLDEST};
+use crate::features::OLDEST;
 
 /// Upstream's gates: name, stage, default, and whether the help lists it.
 const FACTS: &str = include_str!("../facts.tsv");

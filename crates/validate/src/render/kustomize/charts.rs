@@ -2,8 +2,11 @@
 
 use std::{io, path::Path};
 
-use apimachinery::{Value, object};
-use registry::fields::{items, text};
+use apimachinery::{
+    Value,
+    fields::{items, text},
+    object,
+};
 
 use super::{Stage, cleaned};
 use crate::{kustomization::folded, program, render::remote_charts::RemoteChart};

@@ -14,8 +14,12 @@ use std::{
     process::Command,
 };
 
-use apimachinery::{Value, array, config::redact_urls, json, object};
-use registry::fields::{items, text};
+use apimachinery::{
+    Value, array,
+    config::redact_urls,
+    fields::{items, text},
+    json, object,
+};
 
 pub(super) use self::targets::Step;
 use super::{

@@ -2,8 +2,11 @@
 
 use std::{io, path::Path};
 
-use apimachinery::{Value, codec::yaml};
-use registry::fields::{items, text};
+use apimachinery::{
+    Value,
+    codec::yaml,
+    fields::{items, text},
+};
 
 use super::{Entry, Stage};
 use crate::{

@@ -140,5 +140,5 @@ fn fingerprints(pem: &[u8]) -> Vec<String> {
 /// Identifies a CA by its key, which all renewals of its certificate share.
 fn fingerprint(der: &[u8]) -> Option<String> {
     let (_, certificate) = parse_x509_certificate(der).ok()?;
-    Some(auth::reload::hash(certificate.public_key().raw))
+    Some(reload::hash(certificate.public_key().raw))
 }
