@@ -1,9 +1,6 @@
 //! Reads the user-managed APIServices into the backends, and confirms that a group version without one has none.
 
-use std::{
-    cmp::Reverse,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{cmp::Reverse, sync::Arc};
 
 use apimachinery::{
     Value,
@@ -17,6 +14,7 @@ use generic_server::{
     table::{Lookup, ResourceTable, TableSource},
     tasks::Task,
 };
+use parking_lot::Mutex;
 use registry::{Derived, Lister, read_error};
 use storage::cache::{CacheEntry, Everything, Followed, Object, ReadAt, Scope, Snapshot, WatchEvent};
 
@@ -111,7 +109,7 @@ impl Registered {
 
     /// Returns the APIServices that are user-managed or unreadable. Every group of CRDs has one of the other sort.
     fn user_managed(&self, snapshot: &Snapshot) -> Vec<CacheEntry> {
-        let mut known = self.user_managed.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.user_managed.lock();
         known
             .update(&self.services, snapshot, |object, _| Ok(object.labels().get(AUTOMANAGED).is_none().then_some(())));
         known.keys().filter_map(|key| snapshot.get(key)).cloned().collect()

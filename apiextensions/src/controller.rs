@@ -10,11 +10,7 @@ mod naming;
 mod refresh;
 mod state;
 
-use std::{
-    collections::HashSet,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use apimachinery::{Str, Value, codec::json, meta::status::Status};
 use arc_swap::ArcSwap;
@@ -26,6 +22,7 @@ use generic_server::{
     table::ResourceTable,
     tasks::{Task, TaskContext, TaskResult},
 };
+use parking_lot::Mutex;
 use registry::{Registry, read_error};
 use storage::{
     Epoch,
@@ -138,18 +135,14 @@ impl Controller {
         let controller = self.clone();
         self.spawn(async move {
             let mut backoff = cleanup::BACKOFF;
-            while controller.retries().insert(name.clone()) {
+            while controller.retries.lock().insert(name.clone()) {
                 tokio::time::sleep(backoff.step()).await;
-                controller.retries().remove(&name);
+                controller.retries.lock().remove(&name);
                 if controller.try_sync(&name).await {
                     break;
                 }
             }
         });
-    }
-
-    fn retries(&self) -> MutexGuard<'_, HashSet<Str>> {
-        self.retries.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {

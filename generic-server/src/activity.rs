@@ -1,11 +1,9 @@
 //! Tracks connection activity and decides when to close idle connections. Timeouts match upstream: those of Go's server
 //! for request headers and idle connections, and the request timeout for unread responses.
 
-use std::{
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
+use parking_lot::Mutex;
 use tokio::{
     sync::Notify,
     time::{Instant, sleep_until},
@@ -91,13 +89,9 @@ impl Activity {
         Arc::new(Activity { state: Mutex::new(state), changed: Notify::new(), request_timeout })
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Records the start of a request whose head has arrived.
     pub(crate) fn begin(self: &Arc<Self>) -> InUse {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.open += 1;
         state.pending += 1;
         state.since = Instant::now();
@@ -108,7 +102,7 @@ impl Activity {
 
     /// Records incoming bytes. Returns whether they start a head.
     pub(crate) fn read(&self) -> bool {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let begins = state.open == 0 && state.waits == Waits::Request;
         if begins {
             (state.waits, state.since, state.unseen) = (Waits::Head, Instant::now(), true);
@@ -118,35 +112,35 @@ impl Activity {
 
     /// Returns whether the bytes being read are a head that has not yet produced a request.
     pub(crate) fn in_head(&self) -> bool {
-        let state = self.state();
+        let state = self.state.lock();
         state.open == 0 && state.unseen && state.waits == Waits::Head
     }
 
     /// Records that the new request has a body, and its length unless it is chunked.
     pub(crate) fn brings_body(&self, length: Option<u64>) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.body = Some(length.filter(|_| state.body.is_none()).unwrap_or(u64::MAX));
     }
 
     /// Records how many bytes came between the last head and what is now read as the next.
     pub(crate) fn body_arrived(&self, bytes: u64) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.body = state.body.filter(|length| *length != bytes).map(|_| u64::MAX);
     }
 
     /// Returns whether the bytes being read as a head are certain to be one.
     pub(crate) fn is_certainly_head(&self) -> bool {
-        self.in_head() && self.state().body.is_none()
+        self.in_head() && self.state.lock().body.is_none()
     }
 
     /// Hands the connection over to another protocol.
     pub(crate) fn hand_over(&self) {
-        self.state().waits = Waits::Nothing;
+        self.state.lock().waits = Waits::Nothing;
     }
 
     /// Returns the current deadline for closing the connection. `told` is when the client was asked to disconnect.
     fn deadline(&self, told: Option<Instant>) -> Option<Instant> {
-        let state = self.state();
+        let state = self.state.lock();
         match (state.open, state.waits, told) {
             (_, Waits::Nothing, _) => None,
             (0, _, Some(told)) => Some(told.max(state.since) + LINGER),
@@ -162,25 +156,25 @@ impl Activity {
 
     /// Restarts the current timeout.
     pub(crate) fn touch(&self) {
-        self.state().since = Instant::now();
+        self.state.lock().since = Instant::now();
     }
 
     /// Returns whether the end of the last response may still wait for its client. A stream's may for any time.
     pub(crate) fn is_within_deadline(&self) -> bool {
-        let state = self.state();
+        let state = self.state.lock();
         state.last_lasted || state.answered_at.elapsed() < self.request_timeout + GRACE
     }
 
     /// Returns whether no response has been open since that time.
     pub(crate) fn is_idle_since(&self, time: Instant) -> bool {
-        let state = self.state();
+        let state = self.state.lock();
         state.open == 0 && state.since <= time
     }
 
     /// Waits until the connection is kept only by long-running responses, or by the end of one.
     pub(crate) async fn only_streams(&self) {
         let has_only_streams = || {
-            let state = self.state();
+            let state = self.state.lock();
             (state.lasting > 0 || state.last_lasted)
                 && state.open == state.lasting
                 && state.answered_at.elapsed() >= LINGER
@@ -194,7 +188,7 @@ impl Activity {
     pub(crate) async fn overdue(&self, told: Option<Instant>) -> bool {
         loop {
             match self.deadline(told) {
-                Some(at) if at <= Instant::now() => return self.state().open == 0,
+                Some(at) if at <= Instant::now() => return self.state.lock().open == 0,
                 // The end of a response makes the deadline earlier, and wakes nobody.
                 Some(at) if told.is_some() => sleep_until(at.min(Instant::now() + LINGER)).await,
                 Some(at) => sleep_until(at).await,
@@ -221,7 +215,7 @@ impl InUse {
         if let Some(cost) = &self.cost {
             cost.responds();
         }
-        let mut state = self.usage.state();
+        let mut state = self.usage.state.lock();
         state.pending -= usize::from(std::mem::take(&mut self.is_pending));
         state.since = Instant::now();
     }
@@ -230,14 +224,14 @@ impl InUse {
     pub(crate) fn lasts(&mut self) {
         if !self.lasts {
             self.lasts = true;
-            self.usage.state().lasting += 1;
+            self.usage.state.lock().lasting += 1;
         }
     }
 }
 
 impl Drop for InUse {
     fn drop(&mut self) {
-        let mut state = self.usage.state();
+        let mut state = self.usage.state.lock();
         state.open -= 1;
         state.pending -= usize::from(self.is_pending);
         state.lasting -= usize::from(self.lasts);

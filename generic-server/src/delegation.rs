@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeSet, HashMap},
-    sync::{Arc, Mutex},
+    sync::Arc,
 };
 
 use apimachinery::{
@@ -11,6 +11,7 @@ use apimachinery::{
     request::{RequestInfo, Route, Verb},
 };
 use arc_swap::ArcSwap;
+use parking_lot::Mutex;
 use registry::resource::Resource;
 
 use crate::{
@@ -35,6 +36,7 @@ pub enum ServerScope {
 }
 
 /// One server of the chain.
+#[derive(boxed::ThreadSafe)]
 pub struct GenericServer {
     /// A name for logs.
     pub name: &'static str,
@@ -49,19 +51,6 @@ pub struct GenericServer {
     /// Set only on the front of a chain.
     pub(crate) trackers: Trackers,
 }
-
-thread_safe::prove!(GenericServer {
-    name,
-    claims,
-    table,
-    paths,
-    prefixes,
-    unlisted,
-    versions,
-    delegate,
-    deferred,
-    trackers
-});
 
 /// What a server leaves for the front of its chain to start.
 #[derive(Default)]

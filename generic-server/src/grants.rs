@@ -18,7 +18,7 @@ use auth::User;
 use authn::TokenBasis;
 use bytes::Bytes;
 use http_body::{Frame, SizeHint};
-use thread_safe::WeakMap;
+use supervisor::WeakMap;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 

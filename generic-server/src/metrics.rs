@@ -50,6 +50,7 @@ use crate::{
 };
 
 /// The server's metrics.
+#[derive(boxed::ThreadSafe)]
 pub struct Metrics {
     registry: Registry,
     requests: IntCounterVec,
@@ -73,14 +74,6 @@ pub struct Metrics {
     pub(crate) access: AccessMetrics,
     pub(crate) watches: WatchMetrics,
     traffic: Traffic,
-}
-
-thread_safe::prove! {
-    Metrics {
-        registry, requests, durations, sizes, long_running, inflight, inqueue, own, aborts, slis, body_sizes,
-        deprecated, terminations, aggregated, aggregated_durations, others, census, series, served, access, watches,
-        traffic
-    }
 }
 
 impl Metrics {

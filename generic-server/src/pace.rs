@@ -9,13 +9,14 @@
 //! seats in flow control come free steadily instead of all at the end.
 
 use std::{
-    sync::{Arc, Mutex, OnceLock, Weak},
+    sync::{Arc, OnceLock, Weak},
     time::Duration,
 };
 
 use apimachinery::Str;
+use parking_lot::Mutex;
 use server_local::ServerLocal;
-use thread_safe::{WeakMap, lock};
+use supervisor::WeakMap;
 use tokio::{sync::Semaphore, task::yield_now, time::Instant};
 
 /// The length of a turn. It includes what the consumer does between two steps, such as compressing.
@@ -58,7 +59,7 @@ impl Pace {
     /// Precedes a short step of work. Waits for the next turn if this one is over.
     pub(crate) async fn step(&self) {
         let now = Instant::now();
-        if now < *lock(&self.0.turn_end).get_or_insert(now + FIRST_TURN) {
+        if now < *self.0.turn_end.lock().get_or_insert(now + FIRST_TURN) {
             return;
         }
         let line = self.0.line.get_or_init(|| Line::of(&self.0.requester));
@@ -69,7 +70,7 @@ impl Pace {
             // the line. It fails only if the runtime shuts down.
             let _ = tokio::spawn(line.clone().wait()).await;
         }
-        *lock(&self.0.turn_end) = Some(Instant::now() + TURN);
+        *self.0.turn_end.lock() = Some(Instant::now() + TURN);
     }
 }
 
@@ -90,7 +91,7 @@ impl Line {
 
     /// Notes that a response is the oldest that makes progress, or returns false if it is not.
     fn claim_oldest(&self, response: &Arc<Response>, now: Instant) -> bool {
-        let mut oldest = lock(&self.oldest);
+        let mut oldest = self.oldest.lock();
         let (known, asked) = &*oldest;
         let is_ahead = |known: Arc<Response>| !Arc::ptr_eq(&known, response) && known.begun <= response.begun;
         if now < *asked + STALLED && known.upgrade().is_some_and(is_ahead) {
@@ -121,7 +122,7 @@ mod tests {
     }
 
     async fn next_turn(pace: &Pace) {
-        *lock(&pace.0.turn_end) = Some(Instant::now());
+        *pace.0.turn_end.lock() = Some(Instant::now());
         pace.step().await;
     }
 
@@ -131,9 +132,9 @@ mod tests {
         let run = async |pace: Pace, taken: Arc<Mutex<usize>>| {
             for _ in 0..TURNS {
                 next_turn(&pace).await;
-                *lock(&taken) += 1;
+                *taken.lock() += 1;
             }
-            *lock(&taken)
+            *taken.lock()
         };
         let tasks = responses.map(|pace| tokio::spawn(run(pace, taken.clone())));
         join_all(tasks).await.into_iter().map(|end| end.expect("no panic")).collect()

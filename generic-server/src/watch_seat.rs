@@ -1,6 +1,8 @@
 //! Lets a watch leave flow control before it responds.
 
-use std::sync::{Mutex, PoisonError, Weak};
+use std::sync::Weak;
+
+use parking_lot::Mutex;
 
 /// A seat or permit held while a request runs, and released on drop.
 pub(crate) type Place = Box<dyn std::any::Any + Send + Sync>;
@@ -13,7 +15,7 @@ impl WatchSeat {
     /// Releases the seat.
     pub fn release(&self) {
         if let Some(seat) = self.0.upgrade() {
-            seat.lock().unwrap_or_else(PoisonError::into_inner).take();
+            seat.lock().take();
         }
     }
 }

@@ -1,9 +1,6 @@
 //! Computes the next status update of a CRD: accepted names and conditions.
 
-use std::{
-    collections::{BTreeSet, HashMap, HashSet},
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 use apimachinery::{
     Str, Value,
@@ -13,6 +10,7 @@ use apimachinery::{
     schema::structural,
     value::Path,
 };
+use parking_lot::{Mutex, MutexGuard};
 use storage::cache::{Cache, CacheEntry, Snapshot};
 
 use super::name_of;
@@ -113,13 +111,13 @@ pub(super) struct Claimed {
 
 impl NameClaims {
     fn lock(&self) -> MutexGuard<'_, HashMap<Str, Group>> {
-        self.groups.lock().unwrap_or_else(PoisonError::into_inner)
+        self.groups.lock()
     }
 
     /// Brings the stored names up to date with the cache of CRDs. Returns the CRDs that request a name that may have
     /// become free.
     pub(super) fn follow(&self, definitions: &Cache) -> Vec<Str> {
-        let mut followed = self.followed.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut followed = self.followed.lock();
         let Ok(snapshot) = definitions.synced() else { return Vec::new() };
         let mut released = BTreeSet::new();
         snapshot.changes_since(followed.as_ref(), |old, new| {

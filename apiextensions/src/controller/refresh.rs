@@ -3,7 +3,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{Arc, MutexGuard, PoisonError},
+    sync::Arc,
 };
 
 use apimachinery::{
@@ -85,15 +85,11 @@ impl TableSource for Refresh {
 }
 
 impl Refresh {
-    fn stored(&self) -> MutexGuard<'_, Stored> {
-        self.0.stored.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Reads all CRDs consistently, and selects from their index.
     async fn select<T>(&self, select: impl FnOnce(&Stored, &Snapshot) -> T) -> Result<T, Status> {
         let epoch = self.0.dependencies.backing.store.epoch();
         let all = self.0.definitions.cache().read(ReadAt::Latest).await.map_err(|error| read_error(&error))?;
-        let mut stored = self.stored();
+        let mut stored = self.0.stored.lock();
         stored.update(epoch, &all);
         Ok(select(&stored, &all))
     }
@@ -107,7 +103,7 @@ impl Refresh {
         for entry in changed {
             self.catch_up(&entry, None).await?;
             if !epoch.is_over() {
-                self.stored().confirm(&entry);
+                self.0.stored.lock().confirm(&entry);
             }
         }
         Ok(has_any)

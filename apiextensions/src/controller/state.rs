@@ -3,10 +3,11 @@
 use std::{
     collections::HashMap,
     ops::{Deref, DerefMut},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
 };
 
 use apimachinery::Str;
+use parking_lot::Mutex;
 use storage::Epoch;
 use tokio::sync::OwnedMutexGuard;
 
@@ -50,14 +51,10 @@ pub(super) struct SlotGuard {
 }
 
 impl Slots {
-    fn all(&self) -> MutexGuard<'_, HashMap<Str, Arc<tokio::sync::Mutex<Slot>>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Locks a CRD's slot, creating it if needed.
     pub(super) async fn lock(&self, name: &str) -> SlotGuard {
         let name = Str::from(name);
-        let slot = self.all().entry(name.clone()).or_default().clone();
+        let slot = self.0.lock().entry(name.clone()).or_default().clone();
         let mut slot = slot.lock_owned().await;
         if slot.epoch.is_over() {
             (slot.observed, slot.synced) = (0, 0);
@@ -67,7 +64,7 @@ impl Slots {
 
     /// Returns all names.
     pub(super) fn names(&self) -> Vec<Str> {
-        self.all().keys().cloned().collect()
+        self.0.lock().keys().cloned().collect()
     }
 }
 
@@ -87,7 +84,7 @@ impl DerefMut for SlotGuard {
 
 impl Drop for SlotGuard {
     fn drop(&mut self) {
-        let mut all = self.slots.all();
+        let mut all = self.slots.0.lock();
         // Two references, the map's and this one, mean that nobody is waiting.
         if self.slot.is_empty() && Arc::strong_count(OwnedMutexGuard::mutex(&self.slot)) <= 2 {
             all.remove(&self.name);

@@ -4,7 +4,7 @@
 
 use std::{
     ops::RangeInclusive,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    sync::{Arc, Weak},
     time::Duration,
 };
 
@@ -15,6 +15,7 @@ use generic_server::{
     offload,
     table::{Lookup, ResourceTable, confirm},
 };
+use parking_lot::{Mutex, MutexGuard};
 use registry::{Generation, Lister, Registry, read_error, resource::Resource};
 use storage::{
     Epoch, Revision, Store,
@@ -85,7 +86,7 @@ impl ServedGeneration {
     }
 
     fn known(&self) -> MutexGuard<'_, Known> {
-        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.known.lock();
         if known.epoch.is_over() {
             *known = Known { epoch: self.store.epoch(), ..Known::default() };
         }

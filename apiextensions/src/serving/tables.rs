@@ -1,13 +1,11 @@
 //! Updates the server's resource table as CRDs are added and removed.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::HashMap, sync::Arc};
 
 use apimachinery::meta::GroupResource;
 use arc_swap::ArcSwap;
 use generic_server::table::{ResourceTable, TableEntry, Visibility};
+use parking_lot::Mutex;
 use registry::resource::Resource;
 use tokio::sync::watch;
 
@@ -35,16 +33,12 @@ impl Tables {
 
     /// Publishes the rows set so far in one step, and marks the table as loaded. Later changes appear immediately.
     pub(crate) fn publish_all(&self) {
-        let mut pending = self.lock();
+        let mut pending = self.pending.lock();
         let (rows, loaded) = (std::mem::take(&mut *pending), self.table.load().to_loaded());
         self.publish(
             rows.into_iter()
                 .fold(loaded, |table, (resource, (rows, visibility))| with(&table, &resource, rows, visibility)),
         );
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Pending> {
-        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Serves the rows of a CRD, replacing its previous ones.
@@ -58,7 +52,7 @@ impl Tables {
     }
 
     fn replace(&self, served: &Served, rows: Vec<Arc<TableEntry>>) {
-        let (mut pending, resource) = (self.lock(), served.registry.group_resource());
+        let (mut pending, resource) = (self.pending.lock(), served.registry.group_resource());
         let table = self.table.load();
         if table.is_loaded() {
             self.publish(with(&table, &resource, rows, served.visibility));

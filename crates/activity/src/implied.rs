@@ -1,6 +1,6 @@
 //! The permissions that a request depends on, although this server does not ask its authorizer for them.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
 use admission::RestMapper;
 use apimachinery::{
@@ -15,6 +15,7 @@ use kube_core::{
     admission::{PluginContext, PluginOptions, build_plugin},
     groups::rbac::PolicyRule as Rule,
 };
+use parking_lot::{Mutex, MutexGuard};
 use registry::{
     Lister, Listers,
     admission::{Admission, Attributes, Operation, OwnChain},
@@ -60,7 +61,7 @@ impl Cluster {
     }
 
     pub(crate) fn policy(&self) -> MutexGuard<'_, Policy> {
-        self.policy.lock().unwrap_or_else(PoisonError::into_inner)
+        self.policy.lock()
     }
 
     /// Returns how a write passes the escalation check. An administrator, who skips it, gets the weaker way.

@@ -2,11 +2,12 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    sync::{Arc, Weak},
 };
 
 use apimachinery::{Str, request::RequestInfo};
 use auth::User;
+use parking_lot::Mutex;
 
 use crate::{
     findings::grouped,
@@ -67,7 +68,7 @@ pub(crate) struct Rewrites {
 impl ActivityLog {
     /// Returns the report on one user, or on all.
     pub fn report(&self, user: Option<&str>) -> ActivityReport {
-        let all = self.lock();
+        let all = self.0.lock();
         let chosen = all.by_name.values().filter(|client| user.is_none_or(|user| client.user == user));
         let (clients, dropped): (Vec<Client>, _) = (chosen.cloned().collect(), all.dropped);
         let leader_locks = all.leader_locks.clone();
@@ -81,7 +82,7 @@ impl ActivityLog {
     }
 
     pub(crate) fn forget(&self, user: Option<&str>) {
-        let mut all = self.lock();
+        let mut all = self.0.lock();
         let before = all.by_name.len();
         all.by_name.retain(|name, _| user.is_some_and(|user| name != user));
         all.was_cleared |= all.by_name.len() < before;
@@ -91,26 +92,26 @@ impl ActivityLog {
     }
 
     pub(crate) fn attach(&self, cluster: &Arc<Cluster>) {
-        self.lock().cluster = Arc::downgrade(cluster);
+        self.0.lock().cluster = Arc::downgrade(cluster);
     }
 
     /// Returns the cluster, if the user has an entry.
     pub(crate) fn cluster_for(&self, user: &User) -> Option<Arc<Cluster>> {
-        if self.has(user) { self.lock().cluster.upgrade() } else { None }
+        if self.has(user) { self.0.lock().cluster.upgrade() } else { None }
     }
 
     pub(crate) fn held_by(&self, user: &User) -> Held {
-        let cluster = self.lock().cluster.upgrade();
+        let cluster = self.0.lock().cluster.upgrade();
         cluster.map(|cluster| cluster.policy().held_by(user)).unwrap_or_default()
     }
 
     pub(crate) fn has(&self, user: &User) -> bool {
-        self.lock().by_name.contains_key(&user.name)
+        self.0.lock().by_name.contains_key(&user.name)
     }
 
     /// Gives a user an entry, if there is room.
     pub(crate) fn register(&self, user: &User, held: Held) {
-        let mut all = self.lock();
+        let mut all = self.0.lock();
         if all.by_name.len() >= MAX_CLIENTS && !all.by_name.contains_key(&user.name) {
             all.dropped += 1;
             return;
@@ -134,20 +135,16 @@ impl ActivityLog {
     }
 
     pub(crate) fn add_leader_lock(&self, object: &str) {
-        self.lock().leader_locks.add(object);
+        self.0.lock().leader_locks.add(object);
     }
 
     pub(crate) fn update_all(&self, change: impl FnMut(&mut Client)) {
-        self.lock().by_name.values_mut().for_each(change);
+        self.0.lock().by_name.values_mut().for_each(change);
     }
 
     /// Changes a user's entry, if it has one.
     pub(crate) fn update<T>(&self, user: &str, change: impl FnOnce(&mut Client) -> T) -> Option<T> {
-        self.lock().by_name.get_mut(user).map(change)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Clients> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().by_name.get_mut(user).map(change)
     }
 }
 

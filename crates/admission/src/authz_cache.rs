@@ -3,7 +3,7 @@
 //! Evaluation is synchronous, but an authorizer may need a remote call. In that case the expression sees a pending
 //! decision, and is evaluated again once it is known.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use apimachinery::{
     meta::GvrRef,
@@ -12,6 +12,7 @@ use apimachinery::{
 use auth::{Attributes, Authorizer, User, Verdict};
 use cel::{Authorize, AuthorizerError, AuthorizerVerdict, Question};
 use futures_util::FutureExt;
+use parking_lot::Mutex;
 
 /// The maximum number of re-evaluations for pending decisions.
 const MAX_ROUNDS: usize = 64;
@@ -46,20 +47,16 @@ impl CachingAuthorizer {
     pub(crate) async fn with_answers<T>(&self, evaluate: impl Fn() -> T) -> T {
         for _ in 0..MAX_ROUNDS {
             let result = evaluate();
-            let open = std::mem::take(&mut self.answers().open);
+            let open = std::mem::take(&mut self.answers.lock().open);
             if open.is_empty() {
                 return result;
             }
             for question in open {
                 let answer = self.ask(&question).await;
-                self.answers().known.push((question, answer));
+                self.answers.lock().known.push((question, answer));
             }
         }
         evaluate()
-    }
-
-    fn answers(&self) -> MutexGuard<'_, Answers> {
-        self.answers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     async fn ask(&self, question: &Question) -> Answer {
@@ -75,16 +72,16 @@ impl CachingAuthorizer {
 
 impl Authorize for CachingAuthorizer {
     fn authorize(&self, question: &Question) -> Answer {
-        if let Some((_, answer)) = self.answers().known.iter().find(|(known, _)| known == question) {
+        if let Some((_, answer)) = self.answers.lock().known.iter().find(|(known, _)| known == question) {
             return answer.clone();
         }
         match self.ask(question).now_or_never() {
             Some(answer) => {
-                self.answers().known.push((question.clone(), answer.clone()));
+                self.answers.lock().known.push((question.clone(), answer.clone()));
                 answer
             }
             None => {
-                self.answers().open.push(question.clone());
+                self.answers.lock().open.push(question.clone());
                 Err(AuthorizerError("not known yet".into()))
             }
         }

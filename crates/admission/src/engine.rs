@@ -3,7 +3,7 @@
 mod encoding;
 mod versions;
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use apimachinery::{
     Value,
@@ -11,6 +11,7 @@ use apimachinery::{
     meta::{Meta, refusal::RefusalCause, status::Status},
 };
 use auth::Authorizer;
+use parking_lot::Mutex;
 use registry::{Lister, admission::Attributes};
 
 pub(crate) use self::versions::Documents;

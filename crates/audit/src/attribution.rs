@@ -1,14 +1,11 @@
 //! Who has failed a request. Its status code does not tell: as upstream, many mistakes of clients get a 500.
 
 use std::{
-    sync::{
-        Mutex,
-        atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering::Relaxed},
-    },
+    sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering::Relaxed},
     time::Duration,
 };
 
-use thread_safe::lock;
+use parking_lot::Mutex;
 
 /// Who is responsible if a request fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,11 +49,11 @@ impl Attribution {
     }
 
     pub(crate) fn set_refuser(&self, refuser: Option<Box<str>>) {
-        *lock(&self.refuser) = refuser;
+        *self.refuser.lock() = refuser;
     }
 
     pub(crate) fn refuser(&self) -> Option<String> {
-        lock(&self.refuser).as_deref().map(str::to_owned)
+        self.refuser.lock().as_deref().map(str::to_owned)
     }
 
     pub(crate) fn upload_stalled(&self) {

@@ -1,10 +1,11 @@
 //! Metrics, under upstream's names (`apiserver_audit_*`).
 
 use std::{
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
+use parking_lot::Mutex;
 use prometheus::{IntCounter, IntCounterVec, Opts, Registry, core::Collector};
 
 use crate::level::Level;
@@ -66,7 +67,7 @@ impl Metrics {
     /// Counts lost events and logs the reason, with rate limiting.
     pub(crate) fn lost(&self, plugin: &str, events: usize, why: &str) {
         self.errors.with_label_values(&[plugin]).inc_by(events as u64);
-        let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut told = self.told.lock();
         told.unsaid += events;
         if told.last.is_none_or(|last| last.elapsed() >= LOG_INTERVAL) {
             tracing::error!(

@@ -3,7 +3,7 @@
 use std::{
     borrow::Cow,
     net::IpAddr,
-    sync::{Arc, Mutex, OnceLock},
+    sync::{Arc, OnceLock},
     time::{Duration, Instant, SystemTime},
 };
 
@@ -13,7 +13,7 @@ use apimachinery::{
     meta::{Meta, status::Status},
 };
 use bytes::Bytes;
-use thread_safe::lock;
+use parking_lot::Mutex;
 
 use crate::{
     ack::Ack,
@@ -118,7 +118,7 @@ impl Recorder {
         }
         let request = request();
         record.is_measured.get_or_init(|| request.is_measured);
-        let mut event = lock(&record.event);
+        let mut event = record.event.lock();
         event.level = verdict.level;
         event.verb = attributes.verb.into();
         event.uri = request.uri;
@@ -140,21 +140,21 @@ impl Recorder {
     /// Adds an annotation. The first value for a key wins.
     pub fn annotate(&self, key: impl Into<Cow<'static, str>>, value: impl Into<Str>) {
         if let Some(record) = self.record() {
-            lock(&record.event).annotate(key.into(), value.into());
+            record.event.lock().annotate(key.into(), value.into());
         }
     }
 
     /// Adds an annotation that appears only in the final stage.
     pub fn annotate_at_end(&self, key: &'static str, value: impl Into<Str>) {
         if let Some(record) = self.record() {
-            lock(&record.late).push((key, value.into()));
+            record.late.lock().push((key, value.into()));
         }
     }
 
     /// Records the impersonated user and the constrained mode (empty for the unconstrained verb).
     pub fn impersonated(&self, user: impl FnOnce() -> User, constraint: &'static str) {
         if let Some(record) = self.record() {
-            lock(&record.event).impersonated = Some((user(), constraint));
+            record.event.lock().impersonated = Some((user(), constraint));
         }
     }
 
@@ -167,7 +167,7 @@ impl Recorder {
             Document::Json(vec![json::encode_document(lean.as_ref().unwrap_or(object)).into()])
         });
         let meta = Meta::of(object);
-        let mut event = lock(&record.event);
+        let mut event = record.event.lock();
         let reference = event.object.get_or_insert_default();
         let fill = |own: &mut Str, sent: &str| {
             if own.is_empty() {
@@ -187,7 +187,7 @@ impl Recorder {
             && let Some(record) = self.record()
         {
             let document = json::encode_document(&document());
-            lock(&record.event).request = Some(Document::Json(vec![document.into()]));
+            record.event.lock().request = Some(Document::Json(vec![document.into()]));
         }
     }
 
@@ -196,14 +196,14 @@ impl Recorder {
         if self.level() >= Level::Request
             && let Some(record) = self.record()
         {
-            lock(&record.event).request = Some(Document::Foreign(patch.clone()));
+            record.event.lock().request = Some(Document::Foreign(patch.clone()));
         }
     }
 
     /// Records the response code, and the body if it is a Status.
     pub fn answered(&self, code: u16, status: Option<Arc<Status>>) {
         if let Some(record) = self.record() {
-            let mut event = lock(&record.event);
+            let mut event = record.event.lock();
             event.code = code;
             event.status = status;
         }
@@ -225,7 +225,7 @@ impl Recorder {
         if self.wants_response()
             && let Some(record) = self.record()
         {
-            lock(&record.event).response = Some(document);
+            record.event.lock().response = Some(document);
         }
     }
 
@@ -349,7 +349,7 @@ impl Recorder {
         if verdict.omit.contains(stage) {
             return Ack::taken(true);
         }
-        let mut event = lock(&record.event);
+        let mut event = record.event.lock();
         event.stage = stage;
         event.staged = match stage {
             Stage::RequestReceived => event.received,
@@ -380,7 +380,7 @@ impl Recorder {
 impl Record {
     /// Adds the annotations specific to the final event.
     fn conclude(&self, event: &mut Event, latencies: Option<&Latencies>) {
-        for (key, value) in lock(&self.late).drain(..) {
+        for (key, value) in self.late.lock().drain(..) {
             event.annotate(key.into(), value);
         }
         let total = self.started.elapsed();

@@ -3,10 +3,10 @@
 use std::{
     collections::HashMap,
     hash::{BuildHasher, RandomState},
-    sync::{Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 /// The number of entries that are worth a lock of their own.
@@ -84,7 +84,7 @@ impl<V: Clone> ExpiringCache<V> {
 
     fn shard(&self, key: &[u8]) -> MutexGuard<'_, Shard<V>> {
         let shard = &self.shards[self.hasher.hash_one(key) as usize % self.shards.len()];
-        shard.lock().unwrap_or_else(PoisonError::into_inner)
+        shard.lock()
     }
 }
 
@@ -151,7 +151,7 @@ mod tests {
             cache.insert_without_ttl(&n.to_be_bytes(), 3);
         }
         assert_eq!(cache.get(b"once"), None);
-        let len: usize = cache.shards.iter().map(|shard| shard.lock().expect("not poisoned").entries.len()).sum();
+        let len: usize = cache.shards.iter().map(|shard| shard.lock().entries.len()).sum();
         assert!((CAPACITY * 7 / 8..=CAPACITY).contains(&len), "{len}");
     }
 }

@@ -7,11 +7,12 @@ use std::{
     future::Future,
     io,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     time::{SystemTime, UNIX_EPOCH},
 };
 
 pub use directory::Directory;
+use parking_lot::Mutex;
 use prometheus::{GaugeVec, IntCounterVec, IntGaugeVec, Opts, Registry};
 use reload::{Stamp, hash};
 use tokio::sync::Notify;
@@ -214,7 +215,7 @@ impl ReloadMetrics {
     }
 
     fn uses(&self, hash: String) {
-        let mut shown = self.shown.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut shown = self.shown.lock();
         if let Some(before) = shown.as_deref() {
             let _ = self.info.remove_label_values(&self.values(before)); // the series exists
         }

@@ -1,11 +1,8 @@
 //! Single flight: concurrent callers share one remote call, with a minimum interval between calls.
 
-use std::{
-    future::Future,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{future::Future, sync::Arc, time::Duration};
 
+use parking_lot::Mutex;
 use supervisor::TokenBucket;
 use tokio::{sync::watch, time::Instant};
 
@@ -38,7 +35,7 @@ impl<T: Clone + Send + Sync + 'static> Flight<T> {
     where
         F: Future<Output = T> + Send + 'static,
     {
-        let mut current = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.0.lock();
         // A call whose sender was dropped without a result has panicked.
         if let Some(landing) = current.as_ref().filter(|landing| landing.has_changed().is_ok()) {
             return Ok(landing.clone());
@@ -49,7 +46,7 @@ impl<T: Clone + Send + Sync + 'static> Flight<T> {
         let slot = self.0.clone();
         tokio::spawn(async move {
             let answer = asking.await;
-            *slot.lock().unwrap_or_else(PoisonError::into_inner) = None;
+            *slot.lock() = None;
             sender.send_replace(Some(answer));
         });
         Ok(landing)
@@ -72,7 +69,7 @@ impl Default for Budget {
 impl Budget {
     /// Returns whether a call is allowed now, and if so charges it to the budget.
     pub fn take(&self) -> bool {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).take(Instant::now().into_std()).is_ok()
+        self.0.lock().take(Instant::now().into_std()).is_ok()
     }
 }
 

@@ -3,7 +3,7 @@
 
 use std::{
     collections::HashMap,
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -14,6 +14,7 @@ use aws_lc_rs::{
     hmac,
     rand::{SecureRandom as _, SystemRandom},
 };
+use parking_lot::Mutex;
 use prometheus::{HistogramOpts, HistogramVec, IntCounterVec, IntGaugeVec, Opts, Registry};
 use tokio::sync::OnceCell;
 
@@ -187,7 +188,7 @@ impl TokenAuthenticator for CachedTokens {
         }
         let blocked = self.metrics.active("blocked");
         let cell = {
-            let mut judging = self.judging.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut judging = self.judging.lock();
             judging.entry(key).or_default().clone()
         };
         // If the initiating client disconnects, the next waiter takes over.
@@ -219,7 +220,7 @@ struct Leaving<'a> {
 
 impl Drop for Leaving<'_> {
     fn drop(&mut self) {
-        let mut judging = self.cache.judging.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut judging = self.cache.judging.lock();
         let is_over = |cell: &Arc<OnceCell<Verdict>>| cell.initialized() || Arc::strong_count(cell) <= 2;
         if judging.get(&self.key).is_some_and(is_over) {
             judging.remove(&self.key);
@@ -286,7 +287,7 @@ mod tests {
         asked(7);
         let counted = |status| cached.metrics.requests.with_label_values(&[status]).get();
         assert_eq!((counted("hit"), counted("miss")), (4, 7));
-        assert!(cached.judging.lock().expect("healthy").is_empty());
+        assert!(cached.judging.lock().is_empty());
     }
 
     #[tokio::test(start_paused = true)]
@@ -306,6 +307,6 @@ mod tests {
             assert!(waiting.await.expect("it ends").expect("good").is_some());
         }
         assert_eq!(inner.0.load(Ordering::SeqCst), 2, "begun anew once, by one of those who waited");
-        assert!(cached.judging.lock().expect("healthy").is_empty());
+        assert!(cached.judging.lock().is_empty());
     }
 }

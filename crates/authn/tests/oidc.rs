@@ -13,7 +13,6 @@ use http::header;
 mod provider;
 
 use provider::{FakeProvider, SUB, SigningKey, issuers};
-use thread_safe::lock;
 
 /// Authenticates a token, waiting for provider discovery.
 async fn judge(issuers: &Issuers, token: &str) -> Result<Option<String>, String> {
@@ -124,7 +123,7 @@ async fn a_provider_that_lies_fails_or_says_too_much_is_not_believed() {
         ("itself again", (302, Some((header::LOCATION, "/.well-known/openid-configuration".to_owned())), Vec::new())),
     ] {
         let provider = FakeProvider::start().await;
-        lock(&provider.answers).insert("/.well-known/openid-configuration".to_owned(), answer);
+        provider.answers.lock().insert("/.well-known/openid-configuration".to_owned(), answer);
         let config = provider.config(SUB);
         let (issuers, _) = issuers(config.clone());
         while issuers.health().is_err_and(|why| why.to_string().contains("is not initialized")) {
@@ -180,7 +179,7 @@ async fn groups_may_be_elsewhere() {
     let mut groups = provider.claims();
     groups.set(&["groups"], vec!["a", "b"]);
     let groups = key.sign(&groups).into_bytes();
-    lock(&provider.answers).insert("/groups".to_owned(), (200, None, groups));
+    provider.answers.lock().insert("/groups".to_owned(), (200, None, groups));
     let found = loop {
         match issuers.authenticate(&token, None).await {
             Err(why) if why.to_string().contains("verifier not initialized") => {

@@ -34,7 +34,7 @@ use std::{
     fs::File,
     io,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     time::Duration,
 };
 
@@ -49,6 +49,7 @@ pub use file_hashes::file_hashes;
 use generic_server::transport::{Lifecycle, Usage};
 pub use inventory::recorded_authorities;
 pub use objects::{is_snapshot, objects};
+use parking_lot::Mutex;
 pub use pending::PendingFiles;
 use pki::Pki;
 pub use preflight::KeyReview;
@@ -169,7 +170,7 @@ impl Server {
     /// Tells the store which files are in use. Blocks.
     fn update_inventory(&self, cluster: Option<String>) {
         let Ok(files) = self.files() else { return };
-        let _one_writer = self.sources.lock().unwrap_or_else(PoisonError::into_inner);
+        let _one_writer = self.sources.lock();
         let mut inventory = Inventory::load(&self.data_dir);
         files.add_to(&mut inventory);
         inventory.cluster = cluster.or(inventory.cluster);
@@ -185,7 +186,7 @@ impl Server {
 
     /// Returns the files in use. After a snapshot, they have every key that it was written with. Blocks.
     fn files(&self) -> Result<Files> {
-        let mut sources = self.sources.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut sources = self.sources.lock();
         sources.set_encryption(self.encryption.as_ref().map(|it| it.content()).unwrap_or_default());
         sources.collect()
     }

@@ -12,7 +12,7 @@ use std::{
     io::{self, Write as _},
     os::unix::fs::DirBuilderExt as _,
     path::Path,
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -20,6 +20,7 @@ use anyhow::{Result, anyhow, ensure};
 use configuration::config::Backups;
 use generic_server::transport::Hold;
 use jiff::Timestamp;
+use parking_lot::Mutex;
 use prometheus::{Gauge, IntCounter, PullingGauge, Registry};
 use storage::embedded::Snapshot;
 use tokio::task::spawn_blocking;
@@ -78,8 +79,7 @@ impl Schedule {
         registry.register(Box::new(failures.clone()))?;
         let last_success = Arc::<Mutex<Option<Success>>>::default();
         let last = last_success.clone();
-        let read =
-            move || last.lock().unwrap_or_else(PoisonError::into_inner).map_or(0, |it| it.time(boot_time())) as f64;
+        let read = move || last.lock().map_or(0, |it| it.time(boot_time())) as f64;
         let (name, help) =
             ("apiserver_backup_last_success_timestamp_seconds", "Time of the last scheduled backup, or 0.");
         registry.register(Box::new(PullingGauge::new(name, help, Box::new(read))?))?;
@@ -202,7 +202,7 @@ impl Schedule {
             self.unreadable.set(summary.unreadable as f64);
         }
         let success = Success { time: name.time.as_second(), boot_time };
-        *self.last_success.lock().unwrap_or_else(PoisonError::into_inner) = Some(success);
+        *self.last_success.lock() = Some(success);
     }
 
     /// Checks that a backup is intact, and returns the fingerprints of its root keys. An encrypted one has a single
@@ -230,7 +230,7 @@ impl Schedule {
     /// Returns the numbers of the old backups that may be the last with some root key, given the keys of a new one.
     /// Blocks.
     fn last_with_key(&self, older: &[Name], number: u64, mut saved: BTreeSet<String>) -> BTreeSet<u64> {
-        let mut known = self.root_keys.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.root_keys.lock();
         known.retain(|number, _| older.iter().any(|old| old.number == *number));
         known.insert(number, saved.clone());
         let mut kept = BTreeSet::new();
@@ -257,7 +257,7 @@ impl Schedule {
     /// Deletes the backups that the one with this number has made superfluous, except for the `kept`. Blocks.
     fn prune(&self, older: &[Name], number: u64, unreadable: u64, kept: &BTreeSet<u64>) {
         let Backups { dir, retention, .. } = &self.settings;
-        let mut known = self.verified.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.verified.lock();
         known.retain(|number, _| older.iter().any(|old| old.number == *number));
         known.insert(number, unreadable);
         let examine = |old: &Name, matters_below: u64| {

@@ -1,6 +1,7 @@
-//! Macros that box futures, so that the compiler does its work on each of them once.
+//! Macros that shorten the build: the compiler does its work on a future, or on a large struct, only once.
 
 mod function;
+mod thread_safe;
 
 use proc_macro::TokenStream;
 
@@ -31,4 +32,25 @@ use proc_macro::TokenStream;
 #[proc_macro_attribute]
 pub fn future(_: TokenStream, item: TokenStream) -> TokenStream {
     function::expand(item)
+}
+
+/// Implements `Send` and `Sync` for a struct without parameters, after checking that each of its fields is both. It
+/// allows nothing that the compiler would not have inferred.
+///
+/// The compiler proves that a future is `Send` by visiting every type that it can reach, and starts over for each
+/// function with a lifetime bound, which is every method of an `async_trait`. A registry or a pipeline reaches
+/// thousands of types. An explicit implementation ends the visit there.
+///
+/// ```
+/// #[derive(boxed::ThreadSafe)]
+/// struct Counter { name: String, count: std::sync::atomic::AtomicU64 }
+/// ```
+///
+/// ```compile_fail,E0277
+/// #[derive(boxed::ThreadSafe)]
+/// struct Counter { name: String, count: std::cell::Cell<u64> }
+/// ```
+#[proc_macro_derive(ThreadSafe)]
+pub fn thread_safe(item: TokenStream) -> TokenStream {
+    thread_safe::expand(item)
 }

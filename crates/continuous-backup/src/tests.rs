@@ -3,10 +3,11 @@
 mod branches;
 mod generated;
 
-use std::{io::Read, ops::Range, sync::Mutex, time::Duration};
+use std::{io::Read, ops::Range, time::Duration};
 
 use anyhow::{Result, bail};
 use bytes::Bytes;
+use parking_lot::Mutex;
 
 use crate::{
     catalog::Catalog,
@@ -49,7 +50,7 @@ struct Names(Mutex<Vec<Name>>);
 
 impl Destination for Names {
     fn put(&self, name: &str, _: &mut dyn Read, _: u64) -> Result<()> {
-        self.0.lock().unwrap().push(Name::parse(name).unwrap());
+        self.0.lock().push(Name::parse(name).unwrap());
         Ok(())
     }
 
@@ -58,13 +59,13 @@ impl Destination for Names {
     }
 
     fn list(&self, _: &str, visit: &mut dyn FnMut(&str, u64)) -> Result<()> {
-        self.0.lock().unwrap().iter().for_each(|name| visit(&name.to_string(), 1));
+        self.0.lock().iter().for_each(|name| visit(&name.to_string(), 1));
         Ok(())
     }
 
     fn delete(&self, names: Vec<String>) -> Result<()> {
         let names: Vec<_> = names.iter().map(|name| Name::parse(name).unwrap()).collect();
-        self.0.lock().unwrap().retain(|name| !names.contains(name));
+        self.0.lock().retain(|name| !names.contains(name));
         Ok(())
     }
 }
@@ -94,7 +95,7 @@ fn retain(names: &mut Vec<Name>, head: GenerationId, now: u64) {
     plan.revive(&destination).unwrap();
     due.iter().for_each(|chain| retention::delete_chain(&destination, chain).unwrap());
     retention::delete_emptied(&destination, &catalog, head, &due).unwrap();
-    *names = destination.0.into_inner().unwrap();
+    *names = destination.0.into_inner();
 }
 
 #[test]

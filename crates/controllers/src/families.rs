@@ -3,9 +3,10 @@
 use std::{
     any::{Any, TypeId},
     collections::HashMap,
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
 };
 
+use parking_lot::Mutex;
 use prometheus::Registry;
 
 /// Each controller's metric families, keyed by type and shared between clones.
@@ -22,7 +23,7 @@ impl Families {
 
     /// Returns the families of one type, creating and registering them on first use.
     pub(crate) fn get<T: Clone + Send + 'static>(&self, make: fn(&Registry) -> T) -> T {
-        let mut made = self.made.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut made = self.made.lock();
         let families = made.entry(TypeId::of::<T>()).or_insert_with(|| Box::new(make(&self.registry)));
         families.downcast_ref::<T>().expect("it is kept under its type").clone()
     }

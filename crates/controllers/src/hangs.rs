@@ -1,11 +1,8 @@
 //! A circuit breaker for aggregated servers, so that one that hangs does not occupy a controller's workers.
 
-use std::{
-    collections::HashMap,
-    sync::{Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::HashMap, time::Duration};
 
+use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 
 /// For how long a call may occupy a worker.
@@ -20,7 +17,7 @@ pub(crate) struct Hangs(Mutex<HashMap<String, Instant>>);
 impl Hangs {
     /// Returns `None` if the call times out, or is not made because another to this target just has.
     pub(crate) async fn guard<T>(&self, target: &str, call: impl Future<Output = T>) -> Option<T> {
-        if let Some(next) = self.targets().get_mut(target) {
+        if let Some(next) = self.0.lock().get_mut(target) {
             if Instant::now() < *next {
                 return None;
             }
@@ -28,16 +25,12 @@ impl Hangs {
             *next = Instant::now() + PAUSE;
         }
         let result = timeout(TIMEOUT, call).await.ok();
-        let (mut targets, now) = (self.targets(), Instant::now());
+        let (mut targets, now) = (self.0.lock(), Instant::now());
         targets.retain(|name, next| name != target && now < *next + PAUSE);
         if result.is_none() {
             targets.insert(target.to_owned(), now + PAUSE);
         }
         result
-    }
-
-    fn targets(&self) -> MutexGuard<'_, HashMap<String, Instant>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -1,10 +1,6 @@
 //! The stored kinds of all servers in this process: built-in kinds and the current set of custom kinds.
 
-use std::{
-    collections::BTreeSet,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use apimachinery::{
     Str,
@@ -17,6 +13,7 @@ use generic_server::{
     table::{Lookup, ResourceTable, TableEntry, confirm, loaded},
 };
 use imbl::{OrdMap, ordmap::DiffItem};
+use parking_lot::Mutex;
 use registry::Lister;
 
 /// The interval at which tables are checked until they are loaded.
@@ -219,7 +216,7 @@ impl Kinds {
 
     /// Returns the kinds that are served now. Custom kinds may be missing: see [`Kinds::confirmed`].
     pub(crate) fn list(&self) -> Arc<List> {
-        let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last = self.last.lock();
         let tables: Vec<_> = self.tables.iter().map(|table| table.load_full()).collect();
         let differing = tables.iter().zip(&last.0).filter(|(now, before)| !Arc::ptr_eq(now, before));
         let changed: BTreeSet<GroupResource> =

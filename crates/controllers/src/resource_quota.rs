@@ -6,7 +6,7 @@ mod aggregated;
 use std::{
     collections::{HashMap, HashSet},
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
     time::{Duration, Instant},
@@ -19,6 +19,7 @@ use apimachinery::{
 };
 use generic_server::table::Lookup;
 use kube_core::admission::Recount;
+use parking_lot::Mutex;
 use storage::cache::Object;
 use tokio::{sync::Notify, task::JoinSet};
 
@@ -101,10 +102,6 @@ pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
 }
 
 impl Controller {
-    fn known(&self) -> MutexGuard<'_, Known> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn quota_changed(&self, old: Option<&Arc<Object>>, new: Option<&Arc<Object>>) {
         let Some(key) = new.or(old).map(|quota| Key::of(quota)) else { return };
         let spec = |quota: &Arc<Object>| scan::field(&quota.json(), &["spec"]).map(<[u8]>::to_vec);
@@ -112,7 +109,7 @@ impl Controller {
             return; // status-only change
         }
         {
-            let mut known = self.known();
+            let mut known = self.known.lock();
             known.recounted.remove(&key);
             match new {
                 Some(quota) => {
@@ -142,7 +139,7 @@ impl Controller {
         loop {
             let mut wanted: HashSet<GroupResource> = HashSet::new();
             {
-                let known = self.known();
+                let known = self.known.lock();
                 if !known.quotas.is_empty() {
                     wanted.extend(RULED.map(GrRef::to_owned));
                 }
@@ -183,7 +180,7 @@ impl Controller {
             return;
         }
         let namespace = old.namespace().unwrap_or_default();
-        let known = &mut *self.known();
+        let known = &mut *self.known.lock();
         let Some(quotas) = known.quotas.get(namespace) else { return };
         let pause = self.pause();
         for name in quotas.keys() {
@@ -199,12 +196,12 @@ impl Controller {
 
     async fn sync(&self, key: &Key) -> Result<Outcome, Status> {
         let Some(quota) = objects::read(&self.shared, QUOTAS, key).await? else {
-            self.known().recounted.remove(key);
+            self.known.lock().recounted.remove(key);
             return Ok(Outcome::Done);
         };
         let version = Str::from(Meta::of(&quota).resource_version());
         let may_be_charging =
-            self.known().recounted.insert(key.clone(), version.clone()).is_some_and(|it| it != version)
+            self.known.lock().recounted.insert(key.clone(), version.clone()).is_some_and(|it| it != version)
                 && !self.shared.single;
         let spec = quota.get("spec").cloned().unwrap_or(Value::Null);
         let hard = spec.get("hard").cloned().unwrap_or_else(Value::object);
@@ -238,7 +235,7 @@ impl Controller {
             Outcome::Done => Ok(Outcome::After(AGAIN.max(self.pause()))),
             other => {
                 if !may_be_charging {
-                    self.known().recounted.remove(key);
+                    self.known.lock().recounted.remove(key);
                 }
                 Ok(other)
             }

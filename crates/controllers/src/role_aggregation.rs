@@ -1,9 +1,6 @@
 //! Fills aggregated ClusterRoles with the rules of the roles that their selectors match.
 
-use std::{
-    collections::HashSet,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{collections::HashSet, sync::Arc};
 
 use apimachinery::{
     Str, Value,
@@ -16,6 +13,7 @@ use apimachinery::{
 use bytes::Bytes;
 use generic_server::pipeline::client::segment;
 use http::Method;
+use parking_lot::Mutex;
 use storage::cache::Object;
 
 use crate::{
@@ -39,7 +37,7 @@ pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
     let choosing: Arc<Mutex<HashSet<Str>>> = Arc::default();
     let (added, known) = (queue.clone(), choosing.clone());
     let each = move |old: Option<&Arc<Object>>, new: Option<&Arc<Object>>| {
-        let mut known = known.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = known.lock();
         let name = new.or(old).map(|role| Str::from(role.name())).unwrap_or_default();
         match new.is_some_and(|role| scan::field(&role.json(), &["aggregationRule"]).is_some()) {
             true => known.insert(name),

@@ -2,7 +2,7 @@
 
 use std::{
     collections::{HashMap, HashSet},
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
 };
 
 use apimachinery::{
@@ -11,6 +11,7 @@ use apimachinery::{
     meta::{GrRef, Meta, names, status::Status},
 };
 use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
+use parking_lot::Mutex;
 use storage::cache::Object;
 
 use crate::{
@@ -65,7 +66,7 @@ pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
     let by_account: Mutex<HashMap<Key, HashSet<Token>>> = Mutex::default();
     let of_secret = |old: Option<&Arc<Object>>, new: Option<&Arc<Object>>| {
         let (old, new) = (old.and_then(|old| Token::of(old)), new.and_then(|new| Token::of(new)));
-        let mut by_account = by_account.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut by_account = by_account.lock();
         if let Some(old) = old {
             if by_account.get_mut(&old.account).is_some_and(|tokens| tokens.remove(&old) && tokens.is_empty()) {
                 by_account.remove(&old.account);
@@ -80,7 +81,7 @@ pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
         }
     };
     let of_account = |old: Option<&Arc<Object>>, _: Option<&Arc<Object>>| {
-        let by_account = by_account.lock().unwrap_or_else(PoisonError::into_inner);
+        let by_account = by_account.lock();
         let tokens = old.and_then(|old| by_account.get(&Key::of(old)));
         tokens.into_iter().flatten().for_each(|token| queue.add(token.clone()));
     };

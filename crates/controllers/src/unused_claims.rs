@@ -1,9 +1,6 @@
 //! Keeps the `Unused` condition of bound claims, whose transition time tells since when no pod has referred to them.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{collections::HashMap, sync::Arc};
 
 use apimachinery::{
     Str, Value,
@@ -11,6 +8,7 @@ use apimachinery::{
     meta::{GrRef, Meta, TimeForm, Timestamp, status::Status},
     object,
 };
+use parking_lot::Mutex;
 use storage::cache::Object;
 use tokio::sync::Notify;
 
@@ -41,7 +39,7 @@ pub(crate) async fn run(shared: Arc<ControllerContext>) {
         if old == new {
             return;
         }
-        let mut counts = references.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut counts = references.lock();
         for (keys, change) in [(new, 1), (old, -1)] {
             for key in keys {
                 let count = counts.remove(&key).unwrap_or(0).saturating_add_signed(change);
@@ -72,7 +70,7 @@ async fn sync(shared: &ControllerContext, references: &References, key: &Key) ->
     let is_kept =
         |claim: &Value| claim.str_at(&["status", "phase"]) == Some("Bound") && !Meta::of(claim).is_terminating();
     let Some(mut claim) = objects::read(shared, CLAIMS, key).await?.filter(is_kept) else { return Ok(Outcome::Done) };
-    let is_used = references.lock().unwrap_or_else(PoisonError::into_inner).contains_key(key);
+    let is_used = references.lock().contains_key(key);
     let (status, reason, message) = match is_used {
         true => ("False", "PodUsingPVC", "A pod is currently referencing this PVC"),
         false => ("True", "NoPodsUsingPVC", "No pods are currently referencing this PVC"),

@@ -1,16 +1,14 @@
 //! Protects claims and volumes from deletion while in use. Removes a claim's finalizer once no pod uses it, and a
 //! volume's once it is unbound.
 
-use std::{
-    collections::HashSet,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{collections::HashSet, sync::Arc};
 
 use apimachinery::{
     Str, Value,
     json::scan,
     meta::{GrRef, Meta, status::Status},
 };
+use parking_lot::Mutex;
 use registry::features::FeatureGate;
 use storage::cache::{CacheEntry, Object};
 
@@ -86,7 +84,7 @@ pub(crate) async fn claims(shared: Arc<ControllerContext>, ready: Ready) {
     let (added, known) = (queue.clone(), waiting.clone());
     let of_pod = move |old: Option<&Arc<Object>>, new: Option<&Arc<Object>>| {
         let namespace = new.or(old).and_then(|pod| pod.namespace()).unwrap_or_default();
-        if known.lock().unwrap_or_else(PoisonError::into_inner).contains(namespace) {
+        if known.lock().contains(namespace) {
             added.add(namespace.into());
         }
     };
@@ -125,7 +123,7 @@ async fn sync_claims(
         let path = key.path(CLAIMS.in_version("v1"));
         let written = if objects::waits_for(&value, CLAIM_FINALIZER) {
             // Record this before reading the pods, so that no concurrent pod deletion is missed.
-            waiting.lock().unwrap_or_else(PoisonError::into_inner).insert(namespace.clone());
+            waiting.lock().insert(namespace.clone());
             let used = match &mut used {
                 Some(used) => used,
                 none => none.insert(used_claims(shared, &namespace).await?),
@@ -143,7 +141,7 @@ async fn sync_claims(
         }
     }
     if !waits {
-        waiting.lock().unwrap_or_else(PoisonError::into_inner).remove(&namespace);
+        waiting.lock().remove(&namespace);
     }
     Ok(outcome)
 }

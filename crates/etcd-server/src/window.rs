@@ -1,10 +1,8 @@
 //! A buffer of recent changes for watches. A watch that falls behind the buffer reads from the log instead.
 
-use std::{
-    collections::VecDeque,
-    sync::{Arc, PoisonError, RwLock},
-};
+use std::{collections::VecDeque, sync::Arc};
 
+use parking_lot::RwLock;
 use tokio::sync::watch;
 
 use crate::proto::{Event, event::EventType};
@@ -69,7 +67,7 @@ impl Window {
     /// Appends the changes of the next revisions.
     pub(crate) fn push(&self, groups: Vec<Group>) {
         let Some(newest) = groups.last().map(|group| group.revision) else { return };
-        let mut recent = self.recent.write().unwrap_or_else(PoisonError::into_inner);
+        let mut recent = self.recent.write();
         for group in groups {
             recent.bytes += group.bytes();
             recent.groups.push_back(Arc::new(group));
@@ -87,7 +85,7 @@ impl Window {
 
     /// Returns the changes after a revision.
     pub(crate) fn after(&self, revision: i64) -> Result<Vec<Arc<Group>>, Gone> {
-        let recent = self.recent.read().unwrap_or_else(PoisonError::into_inner);
+        let recent = self.recent.read();
         if revision < recent.after {
             return Err(Gone);
         }
@@ -125,7 +123,7 @@ mod tests {
         assert_eq!((revisions(8), revisions(7)), (Ok(vec![9]), Err(Gone)));
         window.push((10..20_000).map(|revision| group(revision, 0)).collect());
         assert_eq!(revisions(19_000).map(|revisions| revisions.len()), Ok(999));
-        assert!(window.recent.read().unwrap().groups.len() <= MAX_REVISIONS);
+        assert!(window.recent.read().groups.len() <= MAX_REVISIONS);
         assert_eq!(*window.newest().borrow(), 19_999);
         window.push(vec![group(20_000, MAX_BYTES + 1)]);
         assert_eq!((revisions(20_000), revisions(19_999)), (Ok(vec![]), Err(Gone)), "it is read from the log");

@@ -1,9 +1,8 @@
 //! The set of priority levels that share the server's seats.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::BTreeMap, sync::Arc};
+
+use parking_lot::Mutex;
 
 use crate::{Bounds, Level, LimitResponse, Metrics, SeatDemand, allocate};
 
@@ -60,14 +59,14 @@ impl Levels {
 
     /// Returns a level and its maximum seats per request (0 if it has no limit of its own).
     pub fn get(&self, name: &str) -> Option<(Arc<Level>, u64)> {
-        let states = self.lock();
+        let states = self.states.lock();
         let state = states.get(name).filter(|state| !state.quiescing)?;
         Some((state.level.clone(), state.max_request()))
     }
 
     /// Applies a configuration. Removed levels remain until they are idle.
     pub fn configure(&self, configs: impl IntoIterator<Item = LevelConfig>) {
-        let mut states = self.lock();
+        let mut states = self.states.lock();
         for state in states.values_mut() {
             state.quiescing = true;
         }
@@ -90,7 +89,7 @@ impl Levels {
 
     /// Reallocates seats by the demand since the last call. Call every [`PERIOD`](Self::PERIOD).
     pub fn rebalance(&self) {
-        let mut states = self.lock();
+        let mut states = self.states.lock();
         let before = states.len();
         states.retain(|_, state| !state.quiescing || !state.level.is_idle());
         if states.len() != before {
@@ -186,11 +185,7 @@ impl Levels {
 
     /// Returns all levels in name order, and whether each is quiescing.
     pub(crate) fn all(&self) -> Vec<(Arc<Level>, bool)> {
-        self.lock().values().map(|state| (state.level.clone(), state.quiescing)).collect()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, State>> {
-        self.states.lock().unwrap_or_else(PoisonError::into_inner)
+        self.states.lock().values().map(|state| (state.level.clone(), state.quiescing)).collect()
     }
 }
 

@@ -1,12 +1,12 @@
 //! Metric families built at scrape time, for values counted elsewhere and for types that the `prometheus` crate lacks.
 
-use std::{collections::HashMap, sync::Mutex};
+use std::collections::HashMap;
 
+use parking_lot::Mutex;
 use prometheus::{
     core::Desc,
     proto::{self, Bucket, Counter, Gauge, LabelPair, Metric, MetricFamily, MetricType, Summary},
 };
-use thread_safe::lock;
 
 /// Builds the descriptor of a metric family.
 ///
@@ -119,17 +119,17 @@ impl<T: Clone> Members<T> {
 
     /// Returns the member with these label values, creating it if needed.
     pub fn with(&self, values: &[&str], make: impl FnOnce() -> T) -> T {
-        lock(&self.all).entry(owned(values)).or_insert_with(make).clone()
+        self.all.lock().entry(owned(values)).or_insert_with(make).clone()
     }
 
     /// Removes the member with these label values.
     pub fn forget(&self, values: &[&str]) {
-        lock(&self.all).remove(&owned(values));
+        self.all.lock().remove(&owned(values));
     }
 
     /// Collects the family, building one series from each member and its labels.
     pub fn collect(&self, series: impl Fn(Vec<LabelPair>, &T) -> Metric) -> Option<MetricFamily> {
-        let all = lock(&self.all);
+        let all = self.all.lock();
         let series = all.iter().map(|(values, member)| {
             let names = self.desc.variable_labels.iter().map(String::as_str);
             series(labels(names.zip(values.iter().map(String::as_str))), member)

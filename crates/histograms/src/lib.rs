@@ -13,19 +13,19 @@ pub mod summary;
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc, Mutex,
+        Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
 };
 
 pub use buckets::{Buckets, ZERO_THRESHOLD};
+use parking_lot::Mutex;
 use prometheus::{
     HistogramOpts, Result,
     core::{Collector, Desc},
     proto::{self, Metric, MetricFamily, MetricType},
 };
 use server_local::ServerLocal;
-use thread_safe::lock;
 
 use self::families::{Members, bucket, describe, of_histogram};
 
@@ -113,7 +113,7 @@ impl Histogram {
     pub fn observe(&self, value: f64) {
         self.classic.observe(value);
         if let Some(native) = &self.native {
-            lock(native).observe(value);
+            native.lock().observe(value);
         }
     }
 }
@@ -132,7 +132,7 @@ impl Collector for HistogramVec {
 
 /// Builds a family that carries native buckets.
 fn carried(native: &Members<Arc<Mutex<Buckets>>>) -> Option<MetricFamily> {
-    let mut family = native.collect(|labels, buckets| of_histogram(labels, lock(buckets).carried()))?;
+    let mut family = native.collect(|labels, buckets| of_histogram(labels, buckets.lock().carried()))?;
     family.set_name(format!("{}{CARRIES}", family.name()));
     Some(family)
 }

@@ -4,17 +4,14 @@
 //! collected. Counting is not involved, and a count that arrives after its owner's end goes with the next collection.
 //! Owners are either looked up where they are listed anyway, or announce themselves to [`Owners`].
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex},
-};
+use std::{collections::HashMap, sync::Arc};
 
+use parking_lot::Mutex;
 use prometheus::{
     Registry,
     core::{Collector, Desc, MetricVec, MetricVecBuilder},
     proto::{LabelPair, Metric, MetricFamily},
 };
-use thread_safe::lock;
 
 use crate::{HistogramVec, families::owned};
 
@@ -114,14 +111,14 @@ impl Owners {
     /// Returns a guard for the series with these label values. Handles that are looked up later stay valid as long as
     /// the guard exists.
     pub fn add(&self, values: &[&str]) -> Owner {
-        *lock(&self.0).entry(owned(values)).or_default() += 1;
+        *self.0.lock().entry(owned(values)).or_default() += 1;
         Owner { owners: self.clone(), values: owned(values) }
     }
 
     /// Removes the series whose values of these labels have no guard.
     pub fn sweep<const N: usize>(&self, sweep: &mut Sweep<'_>, labels: [&str; N]) {
         // Locked throughout, or a new owner could look up a series that is about to be removed.
-        let all = lock(&self.0);
+        let all = self.0.lock();
         sweep.retain(labels, |values| all.contains_key(&owned(&values)));
     }
 
@@ -134,7 +131,7 @@ impl Owners {
 
 impl Drop for Owner {
     fn drop(&mut self) {
-        let mut all = lock(&self.owners.0);
+        let mut all = self.owners.0.lock();
         match all.get_mut(&self.values) {
             Some(count) if *count > 1 => *count -= 1,
             _ => _ = all.remove(&self.values),
@@ -171,6 +168,6 @@ mod tests {
         assert_eq!((count(&counters), count(&times)), (1, 2), "they are removed, not hidden");
         counters.with_label_values(&["one", "500"]).inc();
         assert_eq!(count(&series), 3, "a late count goes too");
-        assert_eq!(lock(&owners.0).len(), 1);
+        assert_eq!(owners.0.lock().len(), 1);
     }
 }

@@ -3,11 +3,11 @@
 use std::{
     cmp::Reverse,
     collections::VecDeque,
-    sync::{Arc, Mutex},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
-use thread_safe::lock;
+use parking_lot::Mutex;
 
 /// How long an outcome is kept.
 pub const RETENTION: Duration = Duration::from_secs(300);
@@ -94,12 +94,12 @@ impl Outcomes {
 
     /// Counts a success.
     pub fn succeeded(&self, now: Instant) {
-        lock(&self.0).successes.add(now);
+        self.0.lock().successes.add(now);
     }
 
     /// Counts a failure, together with those of the same text.
     pub fn failed(&self, now: Instant, text: &str, detail: &str) {
-        let (text, mut state) = (cut(text), lock(&self.0));
+        let (text, mut state) = (cut(text), self.0.lock());
         state.failures.add(now);
         let causes = &mut state.causes;
         let index = causes.iter().position(|entry| entry.text == text).unwrap_or_else(|| {
@@ -117,12 +117,12 @@ impl Outcomes {
 
     /// Returns the time of the latest failure with this text.
     pub fn last_failure(&self, text: &str) -> Option<Instant> {
-        lock(&self.0).causes.iter().find(|entry| entry.text == cut(text)).map(|entry| entry.last)
+        self.0.lock().causes.iter().find(|entry| entry.text == cut(text)).map(|entry| entry.last)
     }
 
     /// Sums up the window that ends at `now`, and up to a second before it.
     pub fn summary(&self, now: Instant, window: Duration) -> Summary {
-        let state = lock(&self.0);
+        let state = self.0.lock();
         let cause = |entry: &Entry| Cause {
             text: entry.text.clone(),
             detail: entry.detail.clone(),
@@ -189,7 +189,7 @@ mod tests {
             assert_eq!(summary.failures, seen.filter(|(_, has_failed)| *has_failed).count() as u64);
             assert_eq!(summary.failures, summary.causes.iter().map(|cause| cause.count).sum());
         }
-        assert!(lock(&outcomes.0).successes.0.len() <= 301);
+        assert!(outcomes.0.lock().successes.0.len() <= 301);
     }
 
     #[test]

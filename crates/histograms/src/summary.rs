@@ -3,12 +3,13 @@
 
 use std::{
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicU32, AtomicU64, Ordering},
     },
     time::{Duration, Instant},
 };
 
+use parking_lot::Mutex;
 use prometheus::{
     core::{Collector, Desc},
     proto::{MetricFamily, MetricType, Quantile, Summary as Shown},
@@ -71,7 +72,7 @@ impl Summary {
 
     fn shown(&self, now: Instant) -> Shown {
         let Times { count, nanos, recent, older } = &*self.0;
-        let mut older = older.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut older = older.lock();
         let counts: Vec<u32> = recent
             .iter()
             .enumerate()

@@ -5,7 +5,7 @@ use std::{
     convert::Infallible,
     io,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, OnceLock},
+    sync::{Arc, OnceLock},
     time::Duration,
 };
 
@@ -14,7 +14,7 @@ use generic_server::{
     config_files::plain_io_error,
     tasks::{State, Task, TaskContext, TaskResult, Tasks},
 };
-use thread_safe::lock;
+use parking_lot::Mutex;
 use tokio::{
     sync::Notify,
     task::{JoinError, spawn_blocking},
@@ -80,7 +80,7 @@ impl ManifestsDir {
             return Err(OpenError::Files(first.clone(), contents.kustomizations.len() + contents.errors.len()));
         }
         directory.report(&contents);
-        *lock(&directory.initial) = Some(Contents { warnings: Vec::new(), ..contents });
+        *directory.initial.lock() = Some(Contents { warnings: Vec::new(), ..contents });
         Ok(Arc::new(directory))
     }
 
@@ -101,7 +101,7 @@ impl ManifestsDir {
 
     /// Returns the problems of the last attempt.
     pub fn problems(&self) -> Problems {
-        lock(&self.problems).clone()
+        self.problems.lock().clone()
     }
 
     async fn follow(&self, context: &TaskContext) -> TaskResult {
@@ -109,7 +109,7 @@ impl ManifestsDir {
         let changed = Arc::new(Notify::new());
         let (path, notify) = (self.path.clone(), changed.clone());
         let _subscription = reload::on_change(move || contents::stamp(&path), move || notify.notify_one());
-        let initial = lock(&self.initial).take();
+        let initial = self.initial.lock().take();
         let mut contents = match initial {
             Some(contents) => contents,
             None => self.settled().await?,
@@ -134,7 +134,7 @@ impl ManifestsDir {
 
     fn report(&self, contents: &Contents) {
         warn(&contents.warnings);
-        let mut problems = lock(&self.problems);
+        let mut problems = self.problems.lock();
         replace(&mut problems.files, contents.errors.clone(), "cannot use a manifest; fix the file");
         replace(&mut problems.kustomizations, contents.kustomizations.clone(), "cannot use the directory of manifests");
     }
@@ -168,7 +168,7 @@ impl ManifestsDir {
         const REFUSED: &str = "cannot apply a manifest, retrying";
         let is_error = |remark: &Remark| remark.severity == Severity::Error;
         let on_stall = |mut remarks: Vec<Remark>| {
-            let known = &mut lock(&self.problems).objects;
+            let known = &mut self.problems.lock().objects;
             if known.is_empty() {
                 remarks.retain(is_error);
                 replace(known, remarks, REFUSED);
@@ -184,7 +184,7 @@ impl ManifestsDir {
             }
             // Otherwise, an object may have lacked only one that came after it.
             if pass.accepted == 0 || pass.waited > INITIAL_BACKOFF {
-                replace(&mut lock(&self.problems).objects, errors, REFUSED);
+                replace(&mut self.problems.lock().objects, errors, REFUSED);
                 return on_tried();
             }
         }

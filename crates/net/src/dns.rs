@@ -8,12 +8,11 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     io,
     net::{IpAddr, SocketAddr},
-    sync::Mutex,
     time::Duration,
 };
 
 use dns_lookup::LookupErrorKind;
-use thread_safe::lock;
+use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
 
 /// The concurrent lookups of names that resolved last time, and as many of other names. Names that never resolve thus
@@ -88,7 +87,7 @@ impl Resolver {
     }
 
     async fn resolve(&'static self, host: &str) -> Answer {
-        let threads = if lock(&self.known).contains(host) { &self.known_threads } else { &self.other_threads };
+        let threads = if self.known.lock().contains(host) { &self.known_threads } else { &self.other_threads };
         // Unlike Go, glibc does not find a name with a trailing dot in this file. Nor need its names wait for a thread.
         if host.ends_with('.') || threads.available_permits() == 0 {
             let file = tokio::fs::read("/etc/hosts").await.unwrap_or_default();
@@ -97,7 +96,7 @@ impl Resolver {
                 return Ok(listed);
             }
         }
-        let running = lock(&self.running).get(host).cloned();
+        let running = self.running.lock().get(host).cloned();
         let mut lookup = match running {
             Some(lookup) => lookup,
             None => self.start(host, threads.acquire().await.expect("it is never closed"))?,
@@ -108,7 +107,7 @@ impl Resolver {
 
     /// Starts a lookup, unless another caller has done so meanwhile.
     fn start(&'static self, host: &str, permit: SemaphorePermit<'static>) -> Result<Lookup, Cause> {
-        let mut running = lock(&self.running);
+        let mut running = self.running.lock();
         if let Some(lookup) = running.get(host) {
             return Ok(lookup.clone());
         }
@@ -117,7 +116,7 @@ impl Resolver {
         let work = move || {
             let answer = (self.query)(&name);
             self.remember(&name, &answer);
-            lock(&self.running).remove(&name);
+            self.running.lock().remove(&name);
             drop(permit);
             sender.send_replace(Some(answer));
         };
@@ -132,7 +131,7 @@ impl Resolver {
     }
 
     fn remember(&self, host: &str, answer: &Answer) {
-        let mut known = lock(&self.known);
+        let mut known = self.known.lock();
         known.remove(host);
         if answer.is_ok() {
             if known.len() == MAX_KNOWN {
@@ -203,7 +202,7 @@ mod tests {
         }
         RECOVERED.get_or_init(|| ());
         assert!(waiting.join_all().await.iter().all(|answer| *answer == Err(Cause::NameServers)));
-        assert!(lock(&RESOLVER.running).is_empty());
+        assert!(RESOLVER.running.lock().is_empty());
     }
 
     #[tokio::test]

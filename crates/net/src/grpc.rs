@@ -1,13 +1,10 @@
 //! Unary gRPC calls as Go's client makes them, to trace collectors and to plugins on a Unix socket.
 
-use std::{
-    io,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{io, sync::Arc, time::Duration};
 
 use http::uri::PathAndQuery;
 use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
 use prost::Message;
 use tokio::{
     net::UnixStream,
@@ -39,7 +36,7 @@ impl PluginClient {
             let (socket, down_since) = (socket.clone(), shared.clone());
             async move {
                 let stream = connect(&socket).await;
-                let mut since = down_since.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut since = down_since.lock();
                 *since = stream.is_err().then(|| since.unwrap_or_else(Instant::now));
                 stream.map(TokioIo::new)
             }
@@ -72,7 +69,7 @@ impl PluginClient {
 
     /// Returns whether the plugin is down, and there is time for another attempt to connect and a call.
     fn may_come_up(&self, begun: Instant, timeout: Duration) -> bool {
-        let since = *self.down_since.lock().unwrap_or_else(PoisonError::into_inner);
+        let since = *self.down_since.lock();
         since.is_some_and(|since| since.min(begun).elapsed() + 2 * RETRY_INTERVAL < timeout)
     }
 }

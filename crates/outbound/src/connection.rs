@@ -6,7 +6,7 @@
 use std::{
     io,
     pin::Pin,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     task::{Context, Poll, Waker},
     time::Duration,
 };
@@ -14,6 +14,7 @@ use std::{
 use http::Extensions;
 use hyper_util::client::legacy::connect::{self, Connected};
 use net::Stream;
+use parking_lot::Mutex;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     time::Instant,
@@ -69,22 +70,22 @@ impl Activity {
 
     /// Returns whether an HTTP/1.1 request that began at this time found the connection idle, and has heard nothing.
     pub(crate) fn is_stale(&self, begun: Instant) -> bool {
-        let history = self.history();
+        let history = self.0.lock();
         history.phase == Phase::Reused || history.heard < begun
     }
 
     /// Returns the time for which the server has sent nothing.
     pub(crate) fn silence(&self) -> Duration {
-        self.history().heard.elapsed()
+        self.0.lock().heard.elapsed()
     }
 
     pub(crate) fn is_closed(&self) -> bool {
-        self.history().is_closed
+        self.0.lock().is_closed
     }
 
     /// Ends the connection if it is blocked in a write, now or later.
     pub(crate) fn abandon(&self) {
-        let mut history = self.history();
+        let mut history = self.0.lock();
         history.is_abandoned = true;
         if let Some(writer) = &history.writer {
             writer.wake_by_ref();
@@ -93,7 +94,7 @@ impl Activity {
 
     fn unless_abandoned<T>(&self, written: Poll<io::Result<T>>, cx: &Context<'_>) -> Poll<io::Result<T>> {
         if written.is_pending() {
-            let mut history = self.history();
+            let mut history = self.0.lock();
             if history.is_abandoned {
                 return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
             }
@@ -103,19 +104,15 @@ impl Activity {
     }
 
     fn record_read(&self) {
-        let mut history = self.history();
+        let mut history = self.0.lock();
         (history.phase, history.heard) = (Phase::Answered, Instant::now());
     }
 
     fn record_write(&self) {
-        let mut history = self.history();
+        let mut history = self.0.lock();
         if history.phase == Phase::Answered {
             history.phase = Phase::Reused;
         }
-    }
-
-    fn history(&self) -> MutexGuard<'_, History> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -129,7 +126,7 @@ impl Connection {
 
 impl Drop for Connection {
     fn drop(&mut self) {
-        self.activity.history().is_closed = true;
+        self.activity.0.lock().is_closed = true;
     }
 }
 

@@ -4,9 +4,10 @@
 use std::{
     collections::BTreeMap,
     path::PathBuf,
-    sync::{Arc, Mutex, PoisonError, Weak},
+    sync::{Arc, Weak},
 };
 
+use parking_lot::Mutex;
 use reload::Watched;
 use rustls::{
     ClientConfig,
@@ -48,7 +49,7 @@ impl<P: Clone> Rotating<P> {
 
     /// Returns the pool for the latest usable certificate.
     pub(crate) fn current(&self) -> P {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         let key = self.key.as_ref().map(|key| key.current());
         if let Some(key) = key.filter(|key| !state.key.as_ref().is_some_and(|used| Arc::ptr_eq(used, key))) {
             let mut config = self.config.clone();
@@ -64,7 +65,7 @@ impl<P: Clone> Rotating<P> {
 /// Returns the certificate of these files. All clients that present it share one subscription.
 fn shared(identity: &Identity, files: Files) -> Option<Arc<Watched<CertifiedKey>>> {
     static SHARED: Mutex<BTreeMap<Files, Weak<Watched<CertifiedKey>>>> = Mutex::new(BTreeMap::new());
-    let mut shared = SHARED.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut shared = SHARED.lock();
     shared.retain(|_, key| key.strong_count() > 0);
     if let Some(key) = shared.get(&files).and_then(Weak::upgrade) {
         return Some(key);

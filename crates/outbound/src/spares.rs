@@ -7,14 +7,14 @@
 
 use std::{
     io::{self, Cursor},
-    sync::{Arc, Mutex, Weak},
+    sync::{Arc, Weak},
     time::Duration,
 };
 
 use futures_util::{FutureExt as _, future::BoxFuture};
 use http::uri::{Authority, Scheme};
 use net::Stream;
-use thread_safe::lock;
+use parking_lot::Mutex;
 use tokio::{
     io::AsyncReadExt as _,
     runtime::Handle,
@@ -108,17 +108,17 @@ impl Spares {
 
     /// Returns whether a connection to a server is ready.
     pub(crate) fn has(&self, server: &Authority) -> bool {
-        lock(&self.all).iter().any(|spare| spare.is_open_to(server))
+        self.all.lock().iter().any(|spare| spare.is_open_to(server))
     }
 
     /// Closes the connections to a server. Dials go on.
     pub(crate) fn close(&self, server: &Authority) {
-        lock(&self.all).retain(|spare| !spare.is_open_to(server));
+        self.all.lock().retain(|spare| !spare.is_open_to(server));
     }
 
     fn take(&self, route: &Route) -> Option<Opened> {
         let next = || {
-            let mut all = lock(&self.all);
+            let mut all = self.all.lock();
             let at = all.iter().rposition(|spare| spare.connection.is_some() && spare.route.server == route.server)?;
             Some(all.remove(at))
         };
@@ -129,7 +129,7 @@ impl Spares {
     fn adopt(self: &Arc<Self>, route: Route, dial: Dial) {
         let sockets = dial.sockets;
         let Ok(runtime) = Handle::try_current() else { return };
-        let mut all = lock(&self.all);
+        let mut all = self.all.lock();
         let total: usize = all.iter().map(|spare| spare.sockets).sum();
         let of_server: usize = all.iter().filter(|it| it.route.server == route.server).map(|it| it.sockets).sum();
         if total + sockets <= MAX_SOCKETS && of_server + sockets <= MAX_SERVER_SOCKETS {
@@ -141,7 +141,7 @@ impl Spares {
 
     /// Gives the current task's spare its connection.
     fn offer(&self, connection: Opened) {
-        if let Some(spare) = lock(&self.all).iter_mut().find(|spare| spare.id == tokio::task::id()) {
+        if let Some(spare) = self.all.lock().iter_mut().find(|spare| spare.id == tokio::task::id()) {
             spare.connection = Some(connection);
             spare.sockets = 1;
             self.opened.notify_waiters();
@@ -151,7 +151,7 @@ impl Spares {
     /// Closes the current task's spare, and ends its server's other first dials, which would each block it in turn.
     /// Returns `None` if the spare was taken, another one has been redialed, or there is no room.
     fn begin_redial(&self, sockets: usize) -> Option<()> {
-        let mut all = lock(&self.all);
+        let mut all = self.all.lock();
         let at = all.iter().position(|spare| spare.id == tokio::task::id())?;
         let own = all.remove(at);
         all.retain(|spare| spare.is_redialed || spare.route.server != own.route.server);
@@ -177,7 +177,7 @@ async fn finish(spares: Weak<Spares>, dial: Dial) {
         sleep(LIFETIME).await;
     }
     if let Some(spares) = spares.upgrade() {
-        lock(&spares.all).retain(|spare| spare.id != tokio::task::id());
+        spares.all.lock().retain(|spare| spare.id != tokio::task::id());
     }
 }
 
@@ -282,7 +282,7 @@ mod tests {
                 assert!(spares.connect(route, 1, move || dial().boxed()).now_or_never().is_none());
             }
             for left in [expect, expect / 2, 0] {
-                assert_eq!(lock(&spares.all).len(), left);
+                assert_eq!(spares.all.lock().len(), left);
                 sleep(LIFETIME).await;
             }
         }

@@ -3,11 +3,11 @@
 use std::{
     collections::HashMap,
     path::{Path, PathBuf},
-    sync::{Mutex, PoisonError},
 };
 
 use generic_server::transport::CertificateFiles;
 use histograms::families::{describe, family, labels, number};
+use parking_lot::Mutex;
 use prometheus::{
     core::{Collector, Desc},
     proto::{MetricFamily, MetricType},
@@ -83,7 +83,7 @@ impl Collector for Expiry {
     }
 
     fn collect(&self) -> Vec<MetricFamily> {
-        let mut sources = self.sources.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut sources = self.sources.lock();
         sources.iter_mut().for_each(Source::refresh);
         let gauges = |desc: &Desc, value: fn((i64, i64)) -> i64| {
             let series = sources.iter().filter_map(|source| {

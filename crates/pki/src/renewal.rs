@@ -1,11 +1,8 @@
 //! Keeps generated certificates and `admin.kubeconfig` current while the server runs.
 
-use std::{
-    net::SocketAddr,
-    path::PathBuf,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{net::SocketAddr, path::PathBuf, sync::Arc};
 
+use parking_lot::Mutex;
 use reload::Stamp;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
@@ -66,7 +63,7 @@ impl Renewal {
         let mut supervisor = supervisor::Supervisor::new("certificate-renewal");
         while cancel.run_until_cancelled(due.notified()).await.is_some() {
             let renewal = renewal.clone();
-            let check = move || renewal.lock().unwrap_or_else(PoisonError::into_inner).check(Pass::now(Phase::Running));
+            let check = move || renewal.lock().check(Pass::now(Phase::Running));
             match supervisor.run(async { supervisor::propagate(tokio::task::spawn_blocking(check).await) }).await {
                 Ok(Some(Err(error))) => {
                     tracing::warn!(%error, "failed to renew certificates or admin.kubeconfig, retrying in a minute");

@@ -1,4 +1,4 @@
-//! What differs between operating systems. No other crate but `sandbox` makes a call that only Linux has.
+//! What differs between operating systems. Elsewhere, only `validate`'s sandbox makes a call that only Linux has.
 //!
 //! `linux.rs` and `portable.rs` define the same items. The second uses only POSIX, and is tested on Linux too.
 

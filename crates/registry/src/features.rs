@@ -11,10 +11,11 @@ use std::{
     sync::{Arc, LazyLock},
 };
 
+use apimachinery::compatibility::{BINARY, DEFAULT};
 pub use feature::Feature;
 pub use gates::FeatureGate;
 pub use state::{GateError, GateState, help_lines};
-pub use versions::{BINARY, DEFAULT, Minor, NEWEST, OLDEST, Versions};
+pub use versions::{Minor, OLDEST, Versions};
 
 /// The set of enabled features. The default holds those enabled by default.
 #[derive(Clone, Debug)]
@@ -86,7 +87,8 @@ mod tests {
     fn constants_agree_with_names() {
         let gates = FeatureGate::ALL.iter().map(|gate| (Feature::Gate(*gate), format!("{gate:?}")));
         let changes = Change::ALL.iter().map(|change| (Feature::Change(*change), format!("{change:?}")));
-        let states = [OLDEST, BINARY, NEWEST].map(|minor| GateState::unset(Versions::emulating(minor)));
+        let states = [OLDEST, BINARY, apimachinery::compatibility::NEWEST]
+            .map(|minor| GateState::unset(Versions::emulating(minor)));
         let sets = states.each_ref().map(GateState::features);
         for (feature, name) in gates.chain(changes) {
             assert_eq!(Feature::named(&name), Some(feature));

@@ -4,12 +4,12 @@ use std::{
     fs::Metadata,
     os::unix::fs::MetadataExt as _,
     path::Path,
-    sync::{Arc, Mutex, Weak},
+    sync::{Arc, Weak},
     thread,
     time::{Duration, Instant},
 };
 
-use thread_safe::lock;
+use parking_lot::Mutex;
 
 /// The interval between polls.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -68,7 +68,7 @@ static ENTRIES: Mutex<Vec<Weak<Mutex<Entry>>>> = Mutex::new(Vec::new());
 /// The thread cannot be started.
 pub fn on_change(stamp: impl Fn() -> Stamp + Send + 'static, callback: impl FnMut() + Send + 'static) -> Subscription {
     let entry = Arc::new(Mutex::new(Entry { stamp: Box::new(stamp), callback: Box::new(callback), last: None }));
-    let mut entries = lock(&ENTRIES);
+    let mut entries = ENTRIES.lock();
     if entries.is_empty() {
         let builder = thread::Builder::new().name("reload".to_owned()).stack_size(STACK);
         builder.spawn(|| supervisor::supervise_blocking("file-poller", run)).expect("the process can start a thread");
@@ -81,19 +81,19 @@ fn run() {
     loop {
         thread::sleep(POLL_INTERVAL);
         let live: Vec<_> = {
-            let mut entries = lock(&ENTRIES);
+            let mut entries = ENTRIES.lock();
             entries.retain(|entry| entry.strong_count() > 0);
             if entries.is_empty() {
                 return;
             }
             entries.iter().filter_map(Weak::upgrade).collect()
         };
-        let due: Vec<_> = live.into_iter().filter_map(|entry| Some((lock(&entry).due()?, entry.clone()))).collect();
+        let due: Vec<_> = live.into_iter().filter_map(|entry| Some((entry.lock().due()?, entry.clone()))).collect();
         if !due.is_empty() {
             thread::sleep(SETTLE);
         }
         for (stamp, entry) in due {
-            lock(&entry).notify_if_settled(stamp);
+            entry.lock().notify_if_settled(stamp);
         }
     }
 }

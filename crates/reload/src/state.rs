@@ -3,13 +3,13 @@
 use std::{
     path::PathBuf,
     sync::{
-        Arc, Mutex, Weak,
+        Arc, Weak,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
 };
 
+use parking_lot::Mutex;
 use server_local::ServerLocal;
-use thread_safe::lock;
 
 static ALL: ServerLocal<Mutex<Vec<Weak<ReloadState>>>> = ServerLocal::new(Mutex::default);
 
@@ -26,7 +26,7 @@ impl ReloadState {
     /// Registers files with the calling thread's server, until the result is dropped.
     pub fn register(what: &'static str, paths: Vec<PathBuf>) -> Arc<Self> {
         let (state, all) = (Arc::new(ReloadState { what, paths, has_failed: false.into() }), ALL.get());
-        let mut all = lock(&all);
+        let mut all = all.lock();
         all.retain(|other| other.strong_count() > 0);
         all.push(Arc::downgrade(&state));
         state
@@ -39,6 +39,6 @@ impl ReloadState {
 
     /// Returns those of the calling thread's server that have failed.
     pub fn failed() -> Vec<Arc<Self>> {
-        lock(&ALL.get()).iter().filter_map(Weak::upgrade).filter(|state| state.has_failed.load(Relaxed)).collect()
+        ALL.get().lock().iter().filter_map(Weak::upgrade).filter(|state| state.has_failed.load(Relaxed)).collect()
     }
 }

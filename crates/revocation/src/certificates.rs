@@ -3,7 +3,7 @@
 use std::{
     collections::HashMap,
     sync::{
-        Arc, Mutex,
+        Arc,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
@@ -15,8 +15,8 @@ use generic_server::{
     grants::{CertificateTracker, Grant, NotAdmitted, Withdrawal},
     health::{Check, Unhealthy},
 };
+use parking_lot::Mutex;
 use pki::{ClientCertificate, Revocations};
-use thread_safe::lock;
 use tokio::{sync::watch, time::timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -66,7 +66,7 @@ impl RevokedCertificates {
         let change = |list: &mut Revocations| {
             let has_changed = change(list);
             if has_changed {
-                for certificate in lock(&self.seen).values() {
+                for certificate in self.seen.lock().values() {
                     list.identify(certificate);
                 }
             }
@@ -75,7 +75,7 @@ impl RevokedCertificates {
         if !self.list.send_if_modified(change) {
             return;
         }
-        let mut connections = lock(&self.connections);
+        let mut connections = self.connections.lock();
         let list = self.list.borrow();
         for (_, (certificate, withdrawal)) in connections.extract_if(|_, (certificate, _)| list.covers(certificate)) {
             tracing::info!(
@@ -88,7 +88,7 @@ impl RevokedCertificates {
     }
 
     fn remember(&self, certificate: &ClientCertificate) {
-        let mut seen = lock(&self.seen);
+        let mut seen = self.seen.lock();
         if seen.contains_key(&certificate.fingerprint) {
             return;
         }
@@ -120,7 +120,7 @@ impl CertificateTracker for RevokedCertificates {
         self.wait_for_exemption(&certificate).await;
         self.remember(&certificate);
         // Under this lock, an edit either shows in the list or finds the connection.
-        let mut connections = lock(&self.connections);
+        let mut connections = self.connections.lock();
         if self.list.borrow().covers(&certificate) {
             drop(connections);
             self.list.send_if_modified(|list| list.identify(&certificate));
@@ -154,7 +154,7 @@ struct Registration {
 
 impl Drop for Registration {
     fn drop(&mut self) {
-        lock(&self.connections).remove(&self.id);
+        self.connections.lock().remove(&self.id);
     }
 }
 
@@ -162,9 +162,9 @@ impl Drop for Registration {
 impl Check for RevokedCertificates {
     async fn check(&self) -> Result<(), Unhealthy> {
         if !self.loaded.is_cancelled() {
-            return Err(lock(&self.store_error).clone().map_or(Unhealthy::Starting, Unhealthy::Task));
+            return Err(self.store_error.lock().clone().map_or(Unhealthy::Starting, Unhealthy::Task));
         }
-        lock(&self.file_error).clone().map_or(Ok(()), |error| Err(Unhealthy::Task(error)))
+        self.file_error.lock().clone().map_or(Ok(()), |error| Err(Unhealthy::Task(error)))
     }
 
     fn is_listed(&self) -> bool {

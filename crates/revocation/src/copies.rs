@@ -2,13 +2,13 @@
 
 use std::{
     path::{Path, PathBuf},
-    sync::{Arc, Mutex},
+    sync::Arc,
     time::Duration,
 };
 
+use parking_lot::Mutex;
 use pki::{Issued, REVOKED, Revocations};
 use storage::{Event, Expect, Revision, Sink};
-use thread_safe::lock;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
@@ -37,7 +37,7 @@ fn merge_file(revoked: &RevokedCertificates, data_dir: &Path, is_read_only: bool
         // It may have had a revocation that no other copy has, so it is not overwritten.
         Err(error) => return report(&revoked.file_error, error.to_string()),
     }
-    *lock(&revoked.file_error) = None;
+    *revoked.file_error.lock() = None;
     // An earlier release drops the fingerprints when it rewrites the list. `revoke --list` reports a damaged record.
     if !revoked.subscribe().borrow().is_empty() {
         let issued = Issued::load(data_dir).unwrap_or_default().certificates;
@@ -69,7 +69,7 @@ async fn watch_store(revoked: &RevokedCertificates, stored: &StoredList) -> Resu
     let _watch = store.watch(&stored.key, store.revision().await?, signals.clone()).await?;
     loop {
         merge_store(revoked, stored).await?;
-        *lock(&revoked.store_error) = None;
+        *revoked.store_error.lock() = None;
         tokio::select! {
             () = signals.changed.notified() => {}
             _ = changes.changed() => {}
@@ -101,7 +101,7 @@ async fn merge_store(revoked: &RevokedCertificates, stored: &StoredList) -> Resu
 
 /// Keeps an error for the health check, and logs it unless it repeats the last one.
 fn report(last: &Mutex<Option<String>>, error: String) {
-    if lock(last).replace(error.clone()).as_ref() != Some(&error) {
+    if last.lock().replace(error.clone()).as_ref() != Some(&error) {
         tracing::warn!(error, "cannot synchronize the list of revoked certificates; the known ones stay revoked");
     }
 }

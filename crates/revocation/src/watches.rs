@@ -5,7 +5,7 @@
 
 use std::{
     collections::{HashMap, HashSet},
-    sync::{Arc, Mutex},
+    sync::Arc,
     time::Duration,
 };
 
@@ -13,10 +13,10 @@ use apimachinery::request::RequestInfo;
 use auth::{Attributes, Authorizer, User, single_flight::Budget};
 use generic_server::grants::{Grant, PermissionTracker, Withdrawal};
 use kube_core::groups::rbac::Rbac;
+use parking_lot::Mutex;
 use prometheus::{IntCounter, IntCounterVec, Opts};
 use registry::Lister;
 use storage::cache::{Everything, Followed, Scope, WatchEvent};
-use thread_safe::lock;
 use tokio::{sync::Semaphore, time::sleep};
 use tokio_util::sync::CancellationToken;
 
@@ -110,11 +110,11 @@ impl WatchPermissions {
         while let Some(update) = follower.next().await {
             let affected: Vec<u64> = match update {
                 Followed::Event(WatchEvent::Object { object, .. }) => {
-                    lock(&self.index).by_key.get(object.key()).into_iter().flatten().copied().collect()
+                    self.index.lock().by_key.get(object.key()).into_iter().flatten().copied().collect()
                 }
                 Followed::Event(WatchEvent::Bookmark { .. }) => continue,
                 // Any change may have been missed.
-                Followed::Reset(_) => lock(&self.index).keys.keys().copied().collect(),
+                Followed::Reset(_) => self.index.lock().keys.keys().copied().collect(),
             };
             for id in affected {
                 self.schedule(id);
@@ -125,7 +125,7 @@ impl WatchPermissions {
 
     /// Schedules a check of a permission, unless it awaits one.
     fn schedule(self: &Arc<Self>, id: u64) {
-        if lock(&self.index).unfile(id) {
+        if self.index.lock().unfile(id) {
             self.spawn_recheck(id);
         }
     }
@@ -137,7 +137,7 @@ impl WatchPermissions {
 
     /// Files a permission under keys that were found at `version` or later.
     fn file(self: &Arc<Self>, id: u64, keys: [Arc<str>; 2], version: u64) {
-        lock(&self.index).file(id, keys);
+        self.index.lock().file(id, keys);
         // The event of a change since then may have passed already.
         if self.rbac.version() != version {
             self.schedule(id);
@@ -148,7 +148,7 @@ impl WatchPermissions {
     async fn recheck(self: Arc<Self>, id: u64) {
         loop {
             sleep(DELAY).await;
-            let Some(permission) = lock(&self.index).open.get(&id).cloned() else { return };
+            let Some(permission) = self.index.lock().open.get(&id).cloned() else { return };
             let Permission { user, info, withdrawal } = &*permission;
             let (attributes, version) = (Attributes { user, info }, self.rbac.version());
             if let Some(keys) = self.rbac.granting_keys(&attributes) {
@@ -199,7 +199,7 @@ impl PermissionTracker for WatchPermissions {
         let withdrawal = Arc::<Withdrawal>::default();
         let permission =
             Arc::new(Permission { user: user.clone(), info: info.clone(), withdrawal: withdrawal.clone() });
-        let mut index = lock(&self.index);
+        let mut index = self.index.lock();
         let id = index.next_id;
         index.next_id += 1;
         index.open.insert(id, permission);
@@ -219,7 +219,7 @@ struct Registration {
 
 impl Drop for Registration {
     fn drop(&mut self) {
-        let mut index = lock(&self.tracker.index);
+        let mut index = self.tracker.index.lock();
         index.unfile(self.id);
         index.open.remove(&self.id);
     }

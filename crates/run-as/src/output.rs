@@ -3,14 +3,14 @@
 use std::{
     collections::VecDeque,
     io::{self, PipeReader, PipeWriter, Read as _, Write},
-    sync::{Arc, Mutex},
+    sync::Arc,
     thread,
     time::Duration,
 };
 
 use anyhow::Result;
 use kube_core::simulated::LocalLogs;
-use thread_safe::lock;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::api::Api;
@@ -58,7 +58,7 @@ impl Output {
     }
 
     pub(crate) async fn send(&self, api: &Api) -> Result<()> {
-        let text = std::mem::take(&mut *lock(&self.pending));
+        let text = std::mem::take(&mut *self.pending.lock());
         if text.is_empty() { Ok(()) } else { api.append_log(&self.id, text.into()).await }
     }
 }
@@ -68,7 +68,7 @@ fn pass_on(mut reader: PipeReader, mut copy: impl Write, pending: &Pending) {
     loop {
         let piece = match reader.read(&mut buffer) {
             Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
-            Ok(0) | Err(_) => return lock(pending).extend(unsent),
+            Ok(0) | Err(_) => return pending.lock().extend(unsent),
             Ok(count) => &buffer[..count],
         };
         let _ = copy.write_all(piece).and_then(|()| copy.flush());
@@ -79,7 +79,7 @@ fn pass_on(mut reader: PipeReader, mut copy: impl Write, pending: &Pending) {
             None if unsent.len() >= MAX_LINE => unsent.len(),
             None => continue,
         };
-        let mut pending = lock(pending);
+        let mut pending = pending.lock();
         pending.extend(unsent.drain(..complete));
         let excess = pending.len().saturating_sub(MAX_PENDING);
         pending.drain(..excess);

@@ -26,13 +26,15 @@ use std::{
     io,
     ops::Deref,
     sync::{
-        Arc, Mutex, OnceLock, PoisonError, RwLock,
+        Arc, OnceLock,
         atomic::{AtomicUsize, Ordering},
         mpsc,
     },
     thread,
     time::{Duration, Instant},
 };
+
+use parking_lot::{Mutex, RwLock};
 
 thread_local! {
     static CURRENT: RefCell<Option<Scope>> = const { RefCell::new(None) };
@@ -59,7 +61,7 @@ impl Scope {
     /// `false` if one has not within the timeout.
     pub fn wait_for_threads(&self, timeout: Duration) -> bool {
         let deadline = Instant::now() + timeout;
-        let next = || self.0.threads.lock().unwrap_or_else(PoisonError::into_inner).pop();
+        let next = || self.0.threads.lock().pop();
         std::iter::from_fn(next).all(|thread| {
             thread.recv_timeout(deadline.saturating_duration_since(Instant::now()))
                 == Err(mpsc::RecvTimeoutError::Disconnected)
@@ -83,7 +85,7 @@ pub fn spawn<T: Send + 'static>(
     let Some(scope) = Scope::current() else { return thread.spawn(work) };
     let (running, finished) = mpsc::channel::<()>();
     {
-        let mut threads = scope.0.threads.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut threads = scope.0.threads.lock();
         threads.retain(|thread| thread.try_recv() == Err(mpsc::TryRecvError::Empty));
         threads.push(finished);
     }
@@ -136,11 +138,11 @@ impl<T: Send + Sync + 'static> ServerLocal<T> {
     fn in_scope(&self, scope: &Shared) -> Arc<T> {
         static KEYS: AtomicUsize = AtomicUsize::new(0);
         let key = *self.key.get_or_init(|| KEYS.fetch_add(1, Ordering::Relaxed));
-        let known = scope.values.read().unwrap_or_else(PoisonError::into_inner).get(&key).cloned();
+        let known = scope.values.read().get(&key).cloned();
         let value = known.unwrap_or_else(|| {
             // Created without the lock, because it may read other values.
             let created = Arc::new((self.create)());
-            scope.values.write().unwrap_or_else(PoisonError::into_inner).entry(key).or_insert(created).clone()
+            scope.values.write().entry(key).or_insert(created).clone()
         });
         value.downcast().expect("each key belongs to one declaration")
     }

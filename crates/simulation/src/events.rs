@@ -1,10 +1,10 @@
 //! Events about objects, and the allowance that keeps routine ones from costing more than the pods that they describe.
 
-use std::{sync::Mutex, time::Duration};
+use std::time::Duration;
 
 use apimachinery::{Value, meta::Meta};
 use controllers::framework::About;
-use thread_safe::lock;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// The reason of the warning about a pod that runs here, and might not in a real cluster.
@@ -30,7 +30,7 @@ impl Allowance {
 
     /// Returns whether one more pod gets its events.
     pub(crate) fn take(&self) -> bool {
-        let (mut full, now) = (lock(&self.0), Instant::now());
+        let (mut full, now) = (self.0.lock(), Instant::now());
         let next = (*full).max(now) + REFILL;
         // Unlike in a token bucket, a refusal counts too, so that a burst costs the same however long it takes.
         *full = next.min(now + REFILL * (BURST + BURST / 10));

@@ -3,7 +3,7 @@
 
 use std::{
     collections::{HashMap, VecDeque},
-    sync::{Arc, Mutex},
+    sync::Arc,
     time::Duration,
 };
 
@@ -19,9 +19,9 @@ use controllers::framework::{
     objects::{self, Key, written},
 };
 use kube_core::simulated::{condition, has_simulated_containers, is_simulated, node_number, put_condition};
+use parking_lot::Mutex;
 use registry::Lister;
 use storage::cache::Object;
-use thread_safe::lock;
 
 use crate::{
     controller::{NODES, PODS, Sources, cached, is_final, new_condition, part, patch_of, pods_on, time_at, work},
@@ -72,7 +72,7 @@ pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
     let sources = sources.follow(&this.pods, |key, _, new| {
         let json = new.map(|pod| pod.json());
         let node = json.as_ref().and_then(|json| scan::text(json, &["spec", "nodeName"]));
-        if node.is_some_and(|node| lock(&this.evicting).get(&*node).is_none_or(|taints| !taints.is_empty())) {
+        if node.is_some_and(|node| this.evicting.lock().get(&*node).is_none_or(|taints| !taints.is_empty())) {
             this.queue.add(Subject::Pod(key));
         }
     });
@@ -82,11 +82,11 @@ pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
 impl Lifecycle {
     fn node_changed(&self, key: Key, old: Option<&Arc<Object>>, new: Option<&Arc<Object>>) {
         if new.is_none() && old.is_some_and(|node| is_simulated(&part(node, &[]))) {
-            let mut departed = lock(&self.departed);
+            let mut departed = self.departed.lock();
             departed.push_front(key.name.clone());
             departed.truncate(REMEMBERED);
         }
-        let mut evicting = lock(&self.evicting);
+        let mut evicting = self.evicting.lock();
         let before = evicting.remove(&key.name).unwrap_or_default();
         if let Some(node) = new.map(|node| part(node, &[])) {
             let since = |taint: &Value| before.iter().find(|(known, _)| known == taint).map(|(_, since)| *since);
@@ -132,14 +132,14 @@ impl Lifecycle {
 
     /// Returns whether a pod's missing node was a simulated one.
     fn was_simulated(&self, node: &str, pod: &Value) -> bool {
-        node_number(node).is_some() || has_simulated_containers(pod) || lock(&self.departed).contains(&node.into())
+        node_number(node).is_some() || has_simulated_containers(pod) || self.departed.lock().contains(&node.into())
     }
 
     /// Removes a pod if its node is gone or evicts it.
     async fn check(&self, key: &Key) -> Result<Outcome, Status> {
         let Some(pod) = cached(&self.pods, key).await? else { return Ok(Outcome::Done) };
         let Some(node) = pod.str_at(&["spec", "nodeName"]) else { return Ok(Outcome::Done) };
-        let taints = lock(&self.evicting).get(node).cloned();
+        let taints = self.evicting.lock().get(node).cloned();
         if taints.is_none() && !self.was_simulated(node, &pod) {
             return Ok(Outcome::Done);
         }

@@ -1,6 +1,6 @@
 //! Gives an address to each Service of type LoadBalancer that has no class.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use apimachinery::{
     array,
@@ -13,8 +13,8 @@ use controllers::framework::{
     Backoff, Client, ControllerContext, Events, Outcome, Queue, Ready,
     objects::{Key, written},
 };
+use parking_lot::Mutex;
 use registry::Lister;
-use thread_safe::lock;
 
 use crate::{
     addresses::{self, Pool},
@@ -45,7 +45,7 @@ pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
         if states.any(|service| scan::text(&service.json(), &["spec", "type"]).as_deref() == Some("LoadBalancer")) {
             let ingress = new.map(|service| part(service, INGRESS));
             if let Some(address) = ingress.as_ref().and_then(|ingress| ingress.as_array()?.first()?.str_at(&["ip"])) {
-                lock(&this.pool).hold(&key, address);
+                this.pool.lock().hold(&key, address);
             }
             queue.add(key);
         }
@@ -57,7 +57,7 @@ impl LoadBalancers {
     async fn sync(self: Arc<Self>, key: Key) -> Result<Outcome, Status> {
         let service = cached(&self.services, &key).await?;
         let Some(service) = service.filter(|service| service.str_at(&["spec", "type"]) == Some("LoadBalancer")) else {
-            lock(&self.pool).release(&key);
+            self.pool.lock().release(&key);
             return Ok(Outcome::Done);
         };
         let has_class = service.at(&["spec", "loadBalancerClass"]).is_some();
@@ -67,7 +67,7 @@ impl LoadBalancers {
         let asked = service.str_at(&["spec", "loadBalancerIP"]).and_then(|ip| ip.parse::<std::net::IpAddr>().ok());
         let address = match asked {
             Some(address) => address.to_string(),
-            None => lock(&self.pool).take(&key)?.to_string(),
+            None => self.pool.lock().take(&key)?.to_string(),
         };
         let status = object! { "loadBalancer" => object! { "ingress" => array![object! { "ip" => address }] } };
         let path = format!("{}/status", key.path(SERVICES));

@@ -5,7 +5,7 @@
 
 use std::{
     ops::RangeInclusive,
-    sync::{Arc, Mutex, OnceLock, PoisonError, Weak},
+    sync::{Arc, OnceLock, Weak},
     time::{Duration, Instant},
 };
 
@@ -27,6 +27,7 @@ use generic_server::{
     table::ResourceTable,
 };
 use http::{Method, StatusCode};
+use parking_lot::Mutex;
 use storage::Store;
 
 use crate::{
@@ -99,7 +100,7 @@ pub struct Sources {
 impl Sources {
     /// Adds a source of problems. Each report calls it, so it must not block.
     pub fn add(&self, source: impl Fn() -> Vec<Problem> + Send + Sync + 'static) {
-        self.others.lock().unwrap_or_else(PoisonError::into_inner).push(Box::new(source));
+        self.others.lock().push(Box::new(source));
     }
 
     /// Sets the admission webhooks, unless they are set.
@@ -142,7 +143,7 @@ impl Sources {
             resources.check(&mut report);
             let outages = api_services::check(&resources, &mut report);
             gauges::check(&server.metrics.registry().gather(), &outages, now.seconds(), &mut report);
-            for source in self.others.lock().unwrap_or_else(PoisonError::into_inner).iter() {
+            for source in self.others.lock().iter() {
                 source().into_iter().for_each(|problem| report.add(problem));
             }
             tasks::check(window, &mut report);

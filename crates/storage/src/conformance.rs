@@ -2,12 +2,10 @@
 //!
 //! Failed checks panic with the expected result.
 
-use std::{
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tokio::{sync::Notify, time::timeout};
 
 use crate::{Error, Event, Expect, KeyValue, Range, RangeResult, Revision, Sink, Store, limits};
@@ -41,7 +39,7 @@ impl Recorder {
 
     /// Returns everything recorded so far.
     pub fn seen(&self) -> Seen {
-        self.seen.lock().expect("recording does not panic").clone()
+        self.seen.lock().clone()
     }
 
     /// Waits until the recorded state satisfies `wanted`, and returns it.
@@ -66,7 +64,7 @@ impl Recorder {
     }
 
     fn record(&self, act: impl FnOnce(&mut Seen)) {
-        act(&mut self.seen.lock().expect("recording does not panic"));
+        act(&mut self.seen.lock());
         self.changed.notify_one();
     }
 }

@@ -5,12 +5,13 @@
 use std::{
     collections::BTreeMap,
     ops::Bound,
-    sync::{Arc, Mutex, MutexGuard, Weak},
+    sync::{Arc, Weak},
     time::{Duration, Instant},
 };
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::{
     Error, Event, Expect, KeyValue, Range, RangeResult, Revision, Sink, Store, Watch, limits,
@@ -66,7 +67,7 @@ impl Memory {
 
     /// Locks the state and removes expired keys.
     fn state(&self) -> Result<MutexGuard<'_, State>, Error> {
-        let mut state = self.state.lock().unwrap_or_else(|poisoned| poisoned.into_inner());
+        let mut state = self.state.lock();
         if state.closed {
             return Err(Error::Closed);
         }
@@ -246,7 +247,7 @@ impl Store for Memory {
     }
 
     fn delivered_revision(&self) -> Option<Revision> {
-        Some(self.state.lock().unwrap_or_else(|poisoned| poisoned.into_inner()).revision)
+        Some(self.state.lock().revision)
     }
 
     async fn request_progress(&self, _prefix: &str) -> Result<(), Error> {
@@ -303,7 +304,7 @@ impl Store for Memory {
     }
 
     async fn close(&self) {
-        let mut state = self.state.lock().unwrap_or_else(|poisoned| poisoned.into_inner());
+        let mut state = self.state.lock();
         state.closed = true;
         state.watchers.close(&Error::Closed);
     }

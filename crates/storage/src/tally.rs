@@ -1,10 +1,8 @@
 //! A server's storage and encryption counters: plain numbers that the server exports under upstream's names.
 
-use std::sync::{
-    Mutex, PoisonError,
-    atomic::{AtomicU64, Ordering},
-};
+use std::sync::atomic::{AtomicU64, Ordering};
 
+use parking_lot::Mutex;
 use server_local::ServerLocal;
 
 /// The number of keys attached to a lease when it was superseded.
@@ -69,7 +67,7 @@ impl Tally {
 
     pub(crate) fn note(&self, value: f64) {
         let noted = self.noted.get();
-        let mut noted = noted.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut noted = noted.lock();
         noted.counts.resize(self.bounds.len() + 1, 0);
         noted.counts[self.bounds.partition_point(|bound| *bound < value)] += 1;
         noted.sum += value;
@@ -78,7 +76,7 @@ impl Tally {
     /// Returns the recorded distribution.
     pub fn read(&self) -> Spread {
         let noted = self.noted.get();
-        let noted = noted.lock().unwrap_or_else(PoisonError::into_inner);
+        let noted = noted.lock();
         Spread { bounds: self.bounds, counts: noted.counts.clone(), sum: noted.sum }
     }
 }

@@ -177,7 +177,8 @@ impl Watchers {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Mutex;
+
+    use parking_lot::Mutex;
 
     use super::*;
 
@@ -189,13 +190,13 @@ mod tests {
             if events.iter().any(|event| &*event.key == "/boom") {
                 panic!("a sink's own fault");
             }
-            self.0.lock().expect("no panic holds it").extend(events.iter().map(|event| event.key.to_string()));
+            self.0.lock().extend(events.iter().map(|event| event.key.to_string()));
         }
         fn progress(&self, revision: Revision) {
-            self.0.lock().expect("no panic holds it").push(format!("progress {revision}"));
+            self.0.lock().push(format!("progress {revision}"));
         }
         fn closed(&self, error: Error) {
-            self.0.lock().expect("no panic holds it").push(error.to_string());
+            self.0.lock().push(error.to_string());
         }
     }
 
@@ -237,9 +238,9 @@ mod tests {
         drop(watch);
         watchers.feed(&[event(5, "/a/1"), event(6, "/b/1"), event(7, "/a/2")]);
         watchers.progress(7);
-        assert_eq!(*all.0.lock().unwrap(), ["/a/1", "/b/1", "/a/2", "progress 7"]);
-        assert_eq!(*some.0.lock().unwrap(), ["/a/2", "progress 7"]);
-        assert!(gone.0.lock().unwrap().is_empty());
+        assert_eq!(*all.0.lock(), ["/a/1", "/b/1", "/a/2", "progress 7"]);
+        assert_eq!(*some.0.lock(), ["/a/2", "progress 7"]);
+        assert!(gone.0.lock().is_empty());
     }
 
     #[test]
@@ -259,7 +260,7 @@ mod tests {
         let (other, _keep) = open(&mut watchers, "/a", 0);
         watchers.feed(&[event(1, "/boom"), event(2, "/a")]);
         watchers.feed(&[event(3, "/a")]);
-        assert_eq!(*all.0.lock().unwrap(), ["the store is unavailable: the watch panicked"]);
-        assert_eq!(*other.0.lock().unwrap(), ["/a", "/a"]);
+        assert_eq!(*all.0.lock(), ["the store is unavailable: the watch panicked"]);
+        assert_eq!(*other.0.lock(), ["/a", "/a"]);
     }
 }

@@ -10,8 +10,10 @@ mod backoff;
 mod panics;
 mod restart;
 mod token_bucket;
+mod weak_map;
 
 pub use backoff::Backoff;
 pub use panics::{Panic, catch, catch_blocking, propagate, recent_panics};
 pub use restart::{MAX_BACKOFF, Supervisor, spawn, supervise, supervise_blocking};
 pub use token_bucket::TokenBucket;
+pub use weak_map::WeakMap;

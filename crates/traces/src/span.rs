@@ -5,11 +5,12 @@ use std::{
     cell::RefCell,
     future::poll_fn,
     pin::Pin,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::{SystemTime, UNIX_EPOCH},
 };
 
 use http::HeaderMap;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::{
     context::{Carried, Context, Remote},
@@ -241,7 +242,7 @@ pub struct Nested(Mutex<Vec<Span>>);
 impl Nested {
     fn spans(&self) -> MutexGuard<'_, Vec<Span>> {
         // The span list is always consistent, so poisoning is harmless.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Pushes the next span. It becomes the current span if the caller is polled by [`Nested::within`].
@@ -307,7 +308,7 @@ impl Drop for Span {
 impl Recording {
     fn lock(&self) -> MutexGuard<'_, Option<otlp::Span>> {
         // The guarded data is always consistent, so poisoning is harmless.
-        self.span.lock().unwrap_or_else(PoisonError::into_inner)
+        self.span.lock()
     }
 }
 

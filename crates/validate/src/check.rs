@@ -8,9 +8,9 @@ use std::{
 };
 
 use apimachinery::{Value, meta::kind_of};
-use sandbox::Sandbox;
 
 use crate::{
+    crate::sandbox::Sandbox,
     boundary::Boundary,
     catalogue::Catalogue,
     document::{Deliveries, Delivery, Document},

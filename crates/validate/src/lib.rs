@@ -17,6 +17,7 @@ pub mod output;
 mod program;
 mod render;
 mod revise;
+mod sandbox;
 mod settings;
 mod threads;
 mod variables;

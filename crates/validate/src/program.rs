@@ -7,11 +7,12 @@ use std::{
     time::Duration,
 };
 
-use sandbox::{ProcessGroup, Sandbox};
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _},
     runtime::Handle,
 };
+
+use crate::sandbox::{ProcessGroup, Sandbox};
 
 const MAX_TIME: Duration = Duration::from_secs(300);
 const MAX_OUTPUT: u64 = 128 << 20;

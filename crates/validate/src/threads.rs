@@ -1,12 +1,9 @@
 //! Threads and runtimes that have the stack for the most deeply nested objects.
 
-use std::{
-    sync::{Mutex, PoisonError},
-    thread,
-    time::Duration,
-};
+use std::{thread, time::Duration};
 
 use apimachinery::json::DEEP_STACK;
+use parking_lot::Mutex;
 
 use crate::error::CheckError;
 
@@ -17,7 +14,7 @@ const MAX_WORKERS: usize = 8;
 pub(crate) fn map<T: Send, R: Send>(items: Vec<T>, work: impl Fn(T) -> R + Sync) -> Vec<R> {
     let workers = thread::available_parallelism().map_or(1, usize::from).min(MAX_WORKERS).min(items.len());
     let queue = Mutex::new(items.into_iter().enumerate());
-    let next = || queue.lock().unwrap_or_else(PoisonError::into_inner).next();
+    let next = || queue.lock().next();
     let drain = || std::iter::from_fn(next).map(|(index, item)| (index, work(item))).collect::<Vec<_>>();
     let mut done = thread::scope(|scope| {
         let start = |_| thread::Builder::new().stack_size(DEEP_STACK).spawn_scoped(scope, drain).ok();

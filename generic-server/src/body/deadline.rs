@@ -3,14 +3,14 @@
 
 use std::{
     pin::Pin,
-    sync::{Arc, Mutex},
+    sync::Arc,
     task::{Context, Poll},
     time::Instant,
 };
 
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
-use thread_safe::lock;
+use parking_lot::Mutex;
 use tokio::{task::AbortHandle, time::Sleep};
 
 use super::{BodyError, Proxied, Source};
@@ -34,7 +34,7 @@ impl<T: Send + 'static> Expiring<T> {
         let timer = tokio::spawn(async move {
             tokio::time::sleep_until(deadline.into()).await;
             // Drop outside the lock, since it may be large.
-            drop(expires.upgrade().and_then(|value| lock(&value).take()));
+            drop(expires.upgrade().and_then(|value| value.lock().take()));
         });
         Expiring { value, timer: timer.abort_handle() }
     }
@@ -42,7 +42,7 @@ impl<T: Send + 'static> Expiring<T> {
 
 impl Expiring<Source> {
     pub(super) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, BodyError>>> {
-        match &mut *lock(&self.value) {
+        match &mut *self.value.lock() {
             Some(source) => source.poll(cx),
             None => Poll::Ready(Some(Err(EXPIRED.into()))),
         }
@@ -75,7 +75,7 @@ impl Body for Limited {
     type Error = BodyError;
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, BodyError>>> {
-        let polled = lock(&self.body.value).as_mut().map(|body| body.as_mut().poll_frame(cx));
+        let polled = self.body.value.lock().as_mut().map(|body| body.as_mut().poll_frame(cx));
         match polled {
             None | Some(Poll::Pending) => self.timer.as_mut().poll(cx).map(|()| Some(Err(EXPIRED.into()))),
             Some(ready) => ready,
@@ -83,11 +83,11 @@ impl Body for Limited {
     }
 
     fn is_end_stream(&self) -> bool {
-        lock(&self.body.value).as_ref().is_some_and(Body::is_end_stream)
+        self.body.value.lock().as_ref().is_some_and(Body::is_end_stream)
     }
 
     fn size_hint(&self) -> SizeHint {
-        lock(&self.body.value).as_ref().map(Body::size_hint).unwrap_or_default()
+        self.body.value.lock().as_ref().map(Body::size_hint).unwrap_or_default()
     }
 }
 

@@ -3,9 +3,9 @@
 use std::{collections::HashMap, sync::Arc};
 
 use apimachinery::Str;
-use registry::resource::Resource;
+use registry::resource::{Resource, compare_versions};
 
-use super::{Resources, compare_versions, priority};
+use super::{Resources, priority};
 
 /// An API group as served by one server, or merged across all servers.
 #[derive(Clone, Debug, PartialEq)]

@@ -28,12 +28,11 @@ const FLOW_SCHEMA: HeaderName = HeaderName::from_static("x-kubernetes-pf-flowsch
 const PRIORITY_LEVEL: HeaderName = HeaderName::from_static("x-kubernetes-pf-prioritylevel-uid");
 
 /// The current flow schemas and the priority levels they reference.
+#[derive(boxed::ThreadSafe)]
 pub struct FlowControl {
     flows: ArcSwap<Vec<Arc<Flow>>>,
     levels: Levels,
 }
-
-thread_safe::prove!(FlowControl { flows, levels });
 
 /// A flow schema whose priority level exists.
 pub struct Flow {

@@ -1,7 +1,5 @@
 //! PATCH of an object, or of its status: JSON Patch, JSON Merge Patch, Strategic Merge Patch.
 
-use std::sync::Mutex;
-
 use apimachinery::{
     Value,
     codec::{Media, json, text},
@@ -20,6 +18,7 @@ use apimachinery::{
 };
 use async_trait::async_trait;
 use bytes::Bytes;
+use parking_lot::Mutex;
 use registry::{
     Change, Registry, Write,
     decode::{check_name, check_namespace, inspect_update, refusal, type_text},
@@ -427,9 +426,8 @@ impl Change for Patch<'_> {
         let row = self.row;
         let mut patched = self.patched(current)?;
         let findings = self.document.respell(row, row.gvk(), current, &mut patched)?;
-        if let Ok(mut notation) = self.notation.lock() {
-            *notation = inspect_update(row, self.subresource, &mut patched);
-        }
+
+        *self.notation.lock() = inspect_update(row, self.subresource, &mut patched);
         self.document.judge(&patched, self.unknown_elsewhere(&patched), warnings)?;
         let patched = self.of_its_kind(patched, warnings)?;
         let kind = row.gvk();
@@ -444,7 +442,7 @@ impl Change for Patch<'_> {
     }
 
     fn notation(&self) -> Notation {
-        self.notation.lock().map(|notation| notation.clone()).unwrap_or_default()
+        self.notation.lock().clone()
     }
 }
 

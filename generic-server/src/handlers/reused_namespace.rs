@@ -4,11 +4,12 @@
 //! Differs: upstream serves that history.
 
 use std::{
-    sync::{Arc, PoisonError, RwLock, Weak},
+    sync::{Arc, Weak},
     time::Duration,
 };
 
 use apimachinery::{Str, codec::scan, meta::status::Status};
+use parking_lot::RwLock;
 use registry::{Lister, read_error};
 use server_local::ServerLocal;
 use storage::{
@@ -28,7 +29,7 @@ static NAMESPACES: ServerLocal<RwLock<Weak<Lister>>> = ServerLocal::new(RwLock::
 
 /// Sets the server's namespaces. Without them, reads are not checked.
 pub fn set_namespaces(namespaces: &Arc<Lister>) {
-    *NAMESPACES.get().write().unwrap_or_else(PoisonError::into_inner) = Arc::downgrade(namespaces);
+    *NAMESPACES.get().write() = Arc::downgrade(namespaces);
 }
 
 /// Returns whether an earlier namespace had the request's name at a revision.
@@ -104,7 +105,7 @@ fn namespaces_to_ask(target: &Target, revision: Revision) -> Option<Arc<Lister>>
     if name.is_empty() || !target.registry.is_in_store() {
         return None;
     }
-    let namespaces = NAMESPACES.get().read().unwrap_or_else(PoisonError::into_inner).upgrade()?;
+    let namespaces = NAMESPACES.get().read().upgrade()?;
     // The revisions of another etcd cluster cannot be compared.
     if !namespaces.settings().placement.is_in_same_store(&namespaces.row, &target.registry.row) {
         return None;

@@ -1,7 +1,5 @@
 //! The scale subresource: an object's desired replica count, in a format common to all kinds.
 
-use std::sync::{Mutex, PoisonError};
-
 use apimachinery::{
     Str, Value,
     go_text::quote,
@@ -20,6 +18,7 @@ use apimachinery::{
     value::Path,
 };
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use registry::{
     Change, Write,
     decode::{check_name, check_namespace},
@@ -299,7 +298,7 @@ impl Change for SetReplicas<'_> {
         if self.row.namespaced {
             scale.set(&["metadata", "namespace"], self.namespace);
         }
-        *self.scale.lock().unwrap_or_else(PoisonError::into_inner) = Some(scale);
+        *self.scale.lock() = Some(scale);
         Ok(Some(object))
     }
 
@@ -308,7 +307,7 @@ impl Change for SetReplicas<'_> {
     }
 
     fn scale(&self) -> Option<Value> {
-        self.scale.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.scale.lock().clone()
     }
 
     fn requested_version(&self) -> Option<&str> {

@@ -5,11 +5,10 @@
 use std::{
     io::{self, Write},
     os::fd::{AsFd as _, BorrowedFd},
-    sync::Mutex,
     time::Duration,
 };
 
-use thread_safe::lock;
+use parking_lot::Mutex;
 
 /// How long a full pipe or socket may hold up the server, before lines are dropped.
 const STALL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -25,8 +24,8 @@ impl Write for Lossy {
         static STDOUT: Mutex<Gap> = Mutex::new(Gap::NONE);
         static STDERR: Mutex<Gap> = Mutex::new(Gap::NONE);
         let dropped = match self {
-            Lossy::Stdout => lock(&STDOUT).write(io::stdout().as_fd(), || io::stdout().lock(), lines)?,
-            Lossy::Stderr => lock(&STDERR).write(io::stderr().as_fd(), || io::stderr().lock(), lines)?,
+            Lossy::Stdout => STDOUT.lock().write(io::stdout().as_fd(), || io::stdout().lock(), lines)?,
+            Lossy::Stderr => STDERR.lock().write(io::stderr().as_fd(), || io::stderr().lock(), lines)?,
         };
         if dropped > 0 {
             // This thread is inside the subscriber, so it cannot log.

@@ -3,10 +3,11 @@
 
 use std::{
     io::{self, Write},
-    sync::{Arc, Mutex, OnceLock, PoisonError},
+    sync::{Arc, OnceLock},
     time::Duration,
 };
 
+use parking_lot::Mutex;
 use tracing::Level;
 use tracing_subscriber::fmt::MakeWriter;
 
@@ -86,13 +87,13 @@ impl Buffer {
 
     /// Flushes the buffer. A closed standard output is not fatal.
     fn flush(&self) {
-        let _ = self.0.lock().unwrap_or_else(PoisonError::into_inner).flush();
+        let _ = self.0.lock().flush();
     }
 }
 
 impl Write for Buffer {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).write(bytes)
+        self.0.lock().write(bytes)
     }
 
     /// Does nothing: subscribers flush after each line, which would defeat the buffer.
@@ -110,7 +111,7 @@ mod tests {
 
     impl Write for Sink {
         fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-            self.0.lock().expect("nobody panics").extend_from_slice(bytes);
+            self.0.lock().extend_from_slice(bytes);
             Ok(bytes.len())
         }
         fn flush(&mut self) -> io::Result<()> {
@@ -122,7 +123,7 @@ mod tests {
     fn lines_are_kept_back_until_there_are_enough_of_them_or_they_are_asked_for() {
         let sink = Sink::default();
         let buffer = Buffer::new(sink.clone(), 16);
-        let written = || String::from_utf8(sink.0.lock().expect("nobody panics").clone()).expect("text");
+        let written = || String::from_utf8(sink.0.lock().clone()).expect("text");
         let line = |text: &str| buffer.clone().write_all(text.as_bytes()).expect("room");
         line("one\n");
         assert_eq!(written(), "");

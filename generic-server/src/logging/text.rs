@@ -108,11 +108,9 @@ fn is_quoted(value: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use std::{
-        io,
-        sync::{Arc, Mutex},
-    };
+    use std::{io, sync::Arc};
 
+    use parking_lot::Mutex;
     use tracing_subscriber::fmt;
 
     use super::*;
@@ -123,7 +121,7 @@ mod tests {
         struct Sink(Arc<Mutex<Vec<u8>>>);
         impl io::Write for Sink {
             fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-                self.0.lock().expect("nobody panics").extend_from_slice(bytes);
+                self.0.lock().extend_from_slice(bytes);
                 Ok(bytes.len())
             }
             fn flush(&mut self) -> io::Result<()> {
@@ -140,7 +138,7 @@ mod tests {
             .with_writer(move || writer.clone())
             .finish();
         tracing::subscriber::with_default(subscriber, log);
-        let bytes = sink.0.lock().expect("nobody panics").clone();
+        let bytes = sink.0.lock().clone();
         String::from_utf8(bytes).expect("text")
     }
 

@@ -8,11 +8,12 @@
 
 use std::{
     collections::{BTreeMap, HashMap},
-    sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, LazyLock},
     time::Duration,
 };
 
 use apimachinery::{Str, meta::status::Status};
+use parking_lot::Mutex;
 use platform::capacity;
 use tokio::{sync::oneshot, time::Instant};
 
@@ -98,7 +99,7 @@ impl Buffered {
 
     /// Makes the body at least this many bytes large if there is room.
     pub(crate) fn try_grow_to(&self, bytes: usize) -> bool {
-        let state = &mut *self.bodies.state();
+        let state = &mut *self.bodies.state.lock();
         let Some(body) = state.all.get_mut(&self.id) else { return false };
         let more = bytes.saturating_sub(body.bytes);
         if more > 0 && state.used + more > self.bodies.budget {
@@ -116,7 +117,7 @@ impl Buffered {
     pub(super) async fn wait_for(&self, whole: usize) -> Result<(), Status> {
         let (grant, mut granted) = oneshot::channel();
         {
-            let mut state = self.bodies.state();
+            let mut state = self.bodies.state.lock();
             state.all.get_mut(&self.id).ok_or_else(refused)?.arriving = None;
             state.waiting.insert(self.id, (whole, grant));
         }
@@ -131,7 +132,7 @@ impl Buffered {
 
     /// Grows a body that cannot wait to this many bytes, evicting others if necessary.
     fn grow_to(&self, bytes: usize) -> Result<(), Status> {
-        let mut state = self.bodies.state();
+        let mut state = self.bodies.state.lock();
         let more = bytes - state.all.get(&self.id).ok_or_else(refused)?.bytes;
         while state.used + more > self.bodies.budget {
             let victim = state.of_heavier_user(self.id, more).ok_or_else(refused)?;
@@ -144,7 +145,7 @@ impl Buffered {
 
     /// Notes that the whole body has arrived.
     pub(crate) fn complete(&self) {
-        let mut state = self.bodies.state();
+        let mut state = self.bodies.state.lock();
         state.all.entry(self.id).and_modify(|body| body.arriving = None);
         state.completed = Some(Instant::now());
     }
@@ -152,7 +153,7 @@ impl Buffered {
 
 impl Drop for Buffered {
     fn drop(&mut self) {
-        self.bodies.state().remove(self.id);
+        self.bodies.state.lock().remove(self.id);
         self.bodies.dispatch();
     }
 }
@@ -194,13 +195,9 @@ impl Bodies {
         }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn begin(&'static self, user: &str) -> Buffered {
         let (_evict, evicted) = oneshot::channel();
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let id = state.next_id;
         state.next_id += 1;
         state
@@ -211,7 +208,7 @@ impl Bodies {
 
     /// Gives room to waiting bodies while there is any, or any can be made.
     fn dispatch(&self) {
-        let state = &mut *self.state();
+        let state = &mut *self.state.lock();
         while !state.waiting.is_empty() {
             let held = state.held();
             let of_user = |body: &Body| held[body.user.as_str()];
@@ -236,7 +233,7 @@ impl Bodies {
 
     fn streamed(&'static self, user: &str, bytes: usize) -> Option<(Buffered, Grant)> {
         let body = self.begin(user);
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let own = state.held()[user] + bytes;
         while state.used + bytes + own > self.budget {
             let held = state.held();
@@ -317,7 +314,7 @@ mod tests {
         assert_eq!(evicted(&mut held), [false, false, true]);
         assert!(held[2].grow_to(11).is_err() && sent(&BODIES, "b", 10).is_none());
         drop((held, other));
-        assert_eq!(BODIES.state().used, 0);
+        assert_eq!(BODIES.state.lock().used, 0);
     }
 
     #[test]
@@ -330,7 +327,7 @@ mod tests {
             assert_eq!(bodies.streamed("d", 10).is_some(), evicts);
             assert_eq!(held.map(|(_, grant)| grant.is_withdrawn()), [false, evicts, false, false]);
         }
-        assert_eq!(OLD.state().used, 0);
+        assert_eq!(OLD.state.lock().used, 0);
     }
 
     /// Returns a body that may exceed the budget, unless it would have to wait.
@@ -379,14 +376,14 @@ mod tests {
                 if !body.try_grow_to(bytes) {
                     body.wait_for(whole).await.expect("nothing is evicted");
                 }
-                assert!(BODIES.state().used <= 100 + 20);
+                assert!(BODIES.state.lock().used <= 100 + 20);
                 tokio::time::sleep(Duration::from_millis(1)).await;
             }
         };
         for users in [1, 2, 200] {
             let burst = join_all((0..200).map(|number| send(number % users, 1 + number % 20)));
             tokio::time::timeout(SLOW_STREAM, burst).await.expect("no deadlock");
-            assert_eq!(BODIES.state().used, 0);
+            assert_eq!(BODIES.state.lock().used, 0);
         }
     }
 

@@ -10,11 +10,11 @@
 
 use std::{
     collections::VecDeque,
-    sync::{Mutex, MutexGuard, PoisonError},
     time::{Duration, Instant},
 };
 
 use apimachinery::Str;
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 /// The time after which a request that waits for something else counts as stalled.
@@ -61,7 +61,7 @@ impl Leases {
     pub(super) async fn take(&'static self, user: &str, resource: &str, bytes: usize) -> Lease {
         let (grant, mut granted) = oneshot::channel();
         let lease = {
-            let mut state = self.state();
+            let mut state = self.state.lock();
             let (flow, holder) = state.join(user, resource, bytes);
             let id = holder.id;
             flow.waiting.push_back((holder, grant));
@@ -69,7 +69,7 @@ impl Leases {
         };
         loop {
             // No event marks the beginning of a stall, so look again after a while.
-            self.state().dispatch(self.budget);
+            self.state.lock().dispatch(self.budget);
             if tokio::time::timeout(STALL, &mut granted).await.is_ok() {
                 return lease;
             }
@@ -78,7 +78,7 @@ impl Leases {
 
     /// Takes a lease if the flow has room now.
     pub(super) fn try_take(&'static self, user: &str, resource: &str, bytes: usize) -> Option<Lease> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let free = self.budget - state.held(|_| true);
         let of_user = state.held(|flow| flow.user == user);
         let (flow, holder) = state.join(user, resource, bytes);
@@ -90,10 +90,6 @@ impl Leases {
         // Whether the request is running is known from its first lease, if it has one.
         flow.holders.push(Holder { idle: Some(Instant::now()), ..holder });
         Some(Lease { leases: self, id })
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -164,7 +160,7 @@ impl Flow {
 impl Lease {
     /// Notes since when the request has been waiting for something else, or that it is running.
     pub(super) fn set_idle(&self, since: Option<Instant>) {
-        let mut state = self.leases.state();
+        let mut state = self.leases.state.lock();
         let holders = state.flows.iter_mut().flat_map(|flow| &mut flow.holders);
         holders.filter(|holder| holder.id == self.id).for_each(|holder| holder.idle = since);
     }
@@ -172,7 +168,7 @@ impl Lease {
 
 impl Drop for Lease {
     fn drop(&mut self) {
-        let mut state = self.leases.state();
+        let mut state = self.leases.state.lock();
         state.flows.retain_mut(|flow| {
             flow.holders.retain(|holder| holder.id != self.id);
             flow.waiting.retain(|(holder, _)| holder.id != self.id);
@@ -206,7 +202,7 @@ mod tests {
         assert!(LEASES.try_take("a", "secrets", 30).is_some() && LEASES.try_take("b", "pods", 40).is_some());
         assert!(LEASES.try_take("b", "pods", 41).is_none());
         drop(held);
-        assert!(LEASES.state().flows.is_empty());
+        assert!(LEASES.state.lock().flows.is_empty());
     }
 
     #[tokio::test]

@@ -13,12 +13,13 @@ mod leases;
 use std::{
     future::poll_fn,
     pin::Pin,
-    sync::{LazyLock, Mutex, PoisonError},
+    sync::LazyLock,
     time::{Duration, Instant},
 };
 
 use apimachinery::{Value, meta::status::Status, value::Size};
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use platform::capacity;
 use registry::Change;
 
@@ -152,7 +153,7 @@ impl<'a> Covered<'a> {
 impl Change for Covered<'_> {
     async fn apply(&self, current: Option<&Value>, warnings: &mut Vec<String>) -> Result<Option<Value>, Status> {
         let object = self.change.apply(current, warnings).await?;
-        let mut lease = self.lease.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut lease = self.lease.lock();
         *lease = None; // that of an earlier attempt
         *lease = object.as_ref().map_or(Ok(None), |object| cover(self.request, object, current))?;
         Ok(object)

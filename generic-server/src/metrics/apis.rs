@@ -2,12 +2,12 @@
 
 use std::{
     collections::HashMap,
-    sync::{PoisonError, RwLock},
     time::{Duration, Instant},
 };
 
 use apimachinery::Str;
 use histograms::recent::{Outcomes, RETENTION};
+use parking_lot::RwLock;
 
 /// The number of entries beyond which a name that only the client vouches for counts toward its group version.
 const MAX_ENTRIES: usize = 4096;
@@ -55,10 +55,10 @@ impl Apis {
             Some(error) => outcomes.failed(now, "", error),
             None => outcomes.succeeded(now),
         };
-        if let Some(outcomes) = self.0.read().unwrap_or_else(PoisonError::into_inner).entries.get(&routed.operation) {
+        if let Some(outcomes) = self.0.read().entries.get(&routed.operation) {
             return record(outcomes);
         }
-        let mut state = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.0.write();
         if state.swept.is_none_or(|swept| swept + SWEEP_INTERVAL <= now) {
             state.entries.retain(|_, outcomes| outcomes.summary(now, RETENTION).calls > 0);
             state.swept = Some(now);
@@ -72,7 +72,7 @@ impl Apis {
     }
 
     pub(super) fn list(&self) -> Vec<(ApiOperation, Outcomes)> {
-        self.0.read().unwrap_or_else(PoisonError::into_inner).entries.clone().into_iter().collect()
+        self.0.read().entries.clone().into_iter().collect()
     }
 }
 

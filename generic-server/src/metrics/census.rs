@@ -1,14 +1,11 @@
 //! The metrics about metrics: how many families there are, and how many are disabled or hidden.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Mutex,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use apimachinery::compatibility;
 use histograms::families;
+use parking_lot::Mutex;
 use prometheus::proto::{Metric, MetricFamily, MetricType};
-use thread_safe::lock;
 
 use super::MetricsFilter;
 
@@ -22,7 +19,7 @@ pub(super) struct Census(Mutex<BTreeSet<String>>);
 impl Census {
     /// Adds the counts to the gathered families.
     pub(super) fn add_to(&self, gathered: &mut Vec<MetricFamily>, filter: &MetricsFilter) {
-        let mut seen = lock(&self.0);
+        let mut seen = self.0.lock();
         seen.extend(gathered.iter().map(|family| family.name().to_owned()));
         let mut levels = BTreeMap::new();
         for name in seen.iter() {

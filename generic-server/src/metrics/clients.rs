@@ -4,11 +4,9 @@
 //! and inherits that weight (the Space-Saving algorithm), so a busy client stays however many quiet ones pass through.
 //! Counts are not inherited, so they are never too high.
 
-use std::{
-    net::IpAddr,
-    sync::{Mutex, PoisonError},
-};
+use std::net::IpAddr;
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 const SETS: usize = 128;
@@ -111,7 +109,7 @@ impl Clients {
         };
         let hash = hash(hash(seed, user), agent);
         let set = &self.0[(hash >> (u64::BITS - SETS.ilog2())) as usize];
-        let mut set = set.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut set = set.lock();
         let is_same = |it: &Entry| it.hash == hash && it.address == address && it.user == user && it.agent == agent;
         let index = set.iter().position(is_same).unwrap_or_else(|| {
             if set.len() < WAYS {
@@ -131,7 +129,7 @@ impl Clients {
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         let mut clients = Vec::new();
         for set in &self.0 {
-            let set = set.lock().unwrap_or_else(PoisonError::into_inner);
+            let set = set.lock();
             for entry in set.iter().filter(|entry| entry.age(minute) < MINUTES) {
                 let mut counts = Counts::default();
                 entry.counts[..MINUTES - entry.age(minute)].iter().for_each(|minute| counts.add(minute));

@@ -3,15 +3,11 @@
 //! A controller retries ever more rarely, in the end every 17 minutes. So an entry is not judged by its rate: it lasts
 //! while each refusal follows the last within [`MINUTES`]. No success ends it, since that may concern another object.
 
-use std::{
-    cmp::Reverse,
-    net::IpAddr,
-    sync::{Mutex, PoisonError},
-    time::Duration,
-};
+use std::{cmp::Reverse, net::IpAddr, time::Duration};
 
 use apimachinery::meta::status::Status;
 use http::StatusCode;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::clients::hash;
@@ -122,7 +118,7 @@ impl Refused {
         refusal.shorten();
         let hash = refusal.key().iter().fold(0, |seed, part| hash(seed, part.as_bytes()));
         let set = &self.0[(hash >> (u64::BITS - SETS.ilog2())) as usize];
-        let mut set = set.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut set = set.lock();
         set.retain(|entry| entry.age(second) < MINUTES);
         let index = set.iter().position(|entry| entry.latest.key() == refusal.key()).unwrap_or_else(|| {
             if set.len() == WAYS {
@@ -146,7 +142,7 @@ impl Refused {
     pub(super) fn list(&self, second: u64) -> Vec<RefusedRequests> {
         let mut listed = Vec::new();
         for set in &self.0 {
-            let set = set.lock().unwrap_or_else(PoisonError::into_inner);
+            let set = set.lock();
             for entry in set.iter().filter(|entry| entry.total >= LISTED_FROM && entry.age(second) < MINUTES) {
                 let count = entry.counts[..MINUTES - entry.age(second)].iter().copied().map(u64::from).sum();
                 let seconds_ago = second.saturating_sub(entry.second);
@@ -217,6 +213,6 @@ mod tests {
         (0..20_000).for_each(|number| refuse(&table, &format!("{number}{}", "x".repeat(300)), 60));
         let [listed] = &table.list(60)[..] else { panic!("{:?}", table.list(60)) };
         assert_eq!((&*listed.user, listed.count, listed.message.len()), ("controller", 10, MAX_MESSAGE));
-        assert_eq!(table.0.iter().map(|set| set.lock().unwrap().len()).sum::<usize>(), SETS * WAYS);
+        assert_eq!(table.0.iter().map(|set| set.lock().len()).sum::<usize>(), SETS * WAYS);
     }
 }

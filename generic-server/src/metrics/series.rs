@@ -2,11 +2,12 @@
 
 use std::{
     collections::HashMap,
-    sync::{Arc, OnceLock, PoisonError, RwLock},
+    sync::{Arc, OnceLock},
 };
 
 use histograms::Histogram;
 use http::StatusCode;
+use parking_lot::RwLock;
 use prometheus::IntCounter;
 
 use super::{Labels, Metrics};
@@ -43,10 +44,10 @@ impl AllSeries {
     /// Drops the handles whose labels are not kept.
     pub(super) fn retain(&self, keeps: impl Fn(&Labels) -> bool) {
         // Responses wait for the write lock, and usually nothing is gone.
-        if self.0.read().unwrap_or_else(PoisonError::into_inner).keys().all(|key| keeps(&key.labels)) {
+        if self.0.read().keys().all(|key| keeps(&key.labels)) {
             return;
         }
-        let mut all = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.write();
         all.retain(|key, _| keeps(&key.labels));
         all.shrink_to_fit();
     }
@@ -65,7 +66,7 @@ impl Series {
 impl Metrics {
     /// Counts a response.
     pub(super) fn count(&self, key: &SeriesKey, count: impl FnOnce(&Series)) {
-        if let Some(series) = self.series.0.read().unwrap_or_else(PoisonError::into_inner).get(key) {
+        if let Some(series) = self.series.0.read().get(key) {
             return count(series);
         }
         let [verb, group, version, resource, subresource, scope, component, _, dry_run] = key.values();
@@ -77,7 +78,7 @@ impl Metrics {
             sizes: OnceLock::new(),
         };
         // Looked up under the lock, so that a sweep which removes the series also finds these handles.
-        let mut all = self.series.0.write().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.series.0.write();
         count(all.entry(key.clone()).or_insert_with(look_up));
     }
 }

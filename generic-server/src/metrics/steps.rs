@@ -3,19 +3,19 @@
 
 use std::{
     sync::{
-        Arc, Mutex,
+        Arc,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
 };
 
 use histograms::families::{describe, family, histogram, labels};
+use parking_lot::Mutex;
 use prometheus::{
     core::{Collector, Desc},
     proto::{MetricFamily, MetricType},
 };
 use server_local::ServerLocal;
-use thread_safe::lock;
 
 /// The timed steps, which correspond to upstream's filters.
 #[derive(Clone, Copy)]
@@ -109,14 +109,14 @@ struct Own(Arc<Counted>, Arc<Mutex<All>>);
 impl Own {
     fn begin() -> Self {
         let (own, all) = (Arc::<Counted>::default(), ALL.get().clone());
-        lock(&all).threads.push(own.clone());
+        all.lock().threads.push(own.clone());
         Own(own, all)
     }
 }
 
 impl Drop for Own {
     fn drop(&mut self) {
-        let mut all = lock(&self.1);
+        let mut all = self.1.lock();
         all.threads.retain(|thread| !Arc::ptr_eq(thread, &self.0));
         all.gone.get_or_insert_default().take_over(&self.0);
     }
@@ -150,7 +150,7 @@ impl Collector for StepTimes {
         let sum = Counted::default();
         {
             let all = ALL.get();
-            let all = lock(&all);
+            let all = all.lock();
             all.threads.iter().map(|thread| &**thread).chain(&all.gone).for_each(|counted| sum.take_over(counted));
         }
         let series = NAMES.iter().zip(&sum.steps).filter_map(|(name, step)| {

@@ -2,7 +2,7 @@
 
 use std::{
     net::IpAddr,
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -15,6 +15,7 @@ use auth::User;
 use authn::Refusal;
 use histograms::recent::{Outcomes, UNANSWERED_AFTER};
 use http::{HeaderValue, StatusCode, header::USER_AGENT};
+use parking_lot::Mutex;
 use prometheus::IntCounter;
 
 use super::{
@@ -76,7 +77,7 @@ impl Traffic {
     /// Returns the totals of each step, oldest first. The last step has not ended yet.
     pub fn timeline(&self) -> Vec<Counts> {
         let end = self.started.elapsed().as_secs() / Self::STEP_SECONDS + 1;
-        let steps = self.steps.lock().unwrap_or_else(PoisonError::into_inner);
+        let steps = self.steps.lock();
         let counts = |step| match steps[(step % STEPS) as usize] {
             (number, counts) if number == step => counts,
             _ => Counts::default(),
@@ -282,7 +283,7 @@ impl Drop for TrafficGuard<'_> {
         self.traffic.clients.count(&sample, &counts, second / 60);
 
         let step = second / Traffic::STEP_SECONDS;
-        let mut steps = self.traffic.steps.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut steps = self.traffic.steps.lock();
         match &mut steps[(step % STEPS) as usize] {
             (number, total) if *number == step => total.add(&counts),
             old => *old = (step, counts),

@@ -6,13 +6,10 @@
 //! The user who holds the fewest turns goes first, and equals take turns. The queue needs no limit of its own, since
 //! each entry belongs to an admitted request, and leaves with it.
 
-use std::{
-    collections::{BTreeMap, BTreeSet, HashMap},
-    sync::Mutex,
-};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use apimachinery::Str;
-use thread_safe::lock;
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 /// The spare turns. This many users can have endless work without blocking another.
@@ -69,7 +66,7 @@ impl Turns {
         let (grant, granted) = oneshot::channel();
         let user = Str::from(user);
         {
-            let mut state = lock(&self.0);
+            let mut state = self.0.lock();
             let now = state.tick();
             if ticket.turns_left == 0 {
                 *ticket = Ticket { number: now, turns_left: TURNS_PER_TICKET };
@@ -125,7 +122,7 @@ impl State {
 
 impl Drop for Turn<'_> {
     fn drop(&mut self) {
-        let mut state = lock(&self.turns.0);
+        let mut state = self.turns.0.lock();
         state.edit(&self.user, |user| {
             if user.waiting.remove(&self.number).is_none() {
                 user.running -= 1;
@@ -167,7 +164,7 @@ mod tests {
             }
             let last = queued(&turns, MAX_SPARE + 1);
             drop((running, waiting, last));
-            let state = lock(&turns.0);
+            let state = turns.0.lock();
             assert!(state.running == 0 && state.users.is_empty() && state.order.is_empty());
         }
     }

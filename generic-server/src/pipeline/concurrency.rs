@@ -2,7 +2,7 @@
 
 use std::{
     pin::{Pin, pin},
-    sync::{Arc, Mutex},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -11,6 +11,7 @@ use arc_swap::ArcSwap;
 use auth::User;
 use futures_util::FutureExt as _;
 use http::{HeaderMap, HeaderValue, StatusCode, header::RETRY_AFTER};
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use super::{Pipeline, Reply, StepRecorder, Stop};

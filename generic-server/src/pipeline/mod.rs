@@ -53,6 +53,7 @@ use crate::{
 };
 
 /// The entry point to the server chain.
+#[derive(boxed::ThreadSafe)]
 pub struct Pipeline {
     /// The first server in the delegation chain.
     pub front: Arc<GenericServer>,
@@ -87,13 +88,6 @@ pub struct Pipeline {
     pub metrics: Arc<Metrics>,
     /// The server's shutdown state.
     pub lifecycle: Lifecycle,
-}
-
-thread_safe::prove! {
-    Pipeline {
-        front, auditor, authentication, tracer, impersonation, authorizer, authorizes_selectors, concurrency, ready,
-        cors, request_timeout, compress, serves_cbor, parts_with_strangers, metrics, lifecycle
-    }
 }
 
 /// How a step ends a request.

@@ -1,10 +1,11 @@
 //! Hands the permissions that a watch needs, those to impersonate included, to the chain's tracker.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use apimachinery::request::Verb;
 use async_trait::async_trait;
 use auth::{Attributes, Authorizer, Decision};
+use parking_lot::Mutex;
 
 use super::Pipeline;
 use crate::{
@@ -30,7 +31,7 @@ impl<'a> TrackedAuthorizer<'a> {
     }
 
     pub(super) fn into_grants(self) -> Vec<Arc<Grant>> {
-        self.grants.into_inner().unwrap_or_else(PoisonError::into_inner)
+        self.grants.into_inner()
     }
 }
 
@@ -42,7 +43,7 @@ impl Authorizer for TrackedAuthorizer<'_> {
         if decision.is_allowed()
             && let Some(grant) = self.tracker.clone().track(attributes.user, attributes.info, version)
         {
-            self.grants.lock().unwrap_or_else(PoisonError::into_inner).push(Arc::new(grant));
+            self.grants.lock().push(Arc::new(grant));
         }
         decision
     }

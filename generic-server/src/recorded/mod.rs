@@ -3,11 +3,12 @@
 mod disclosure;
 pub(crate) mod managed_fields;
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use apimachinery::meta::status::Status;
 use audit::{Recorder, Stage};
 use bytes::Bytes;
+use parking_lot::Mutex;
 
 pub(crate) use self::disclosure::Exposure;
 use crate::negotiate::Accepted;
@@ -62,6 +63,6 @@ pub(crate) struct OfTunnel(pub(crate) Tunnel);
 impl Tunnel {
     /// Drops a value when the tunnel closes, or with the last handle if it already has.
     pub(crate) fn hold(&self, value: Box<dyn Send>) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).push(value);
+        self.0.lock().push(value);
     }
 }

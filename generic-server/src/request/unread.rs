@@ -4,7 +4,7 @@
 use std::{
     pin::Pin,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicU64, Ordering},
     },
     task::{Context, Poll},
@@ -17,6 +17,7 @@ use http::{HeaderMap, header};
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
 use crate::{transport::Peer, unauthenticated::OpenRequest};
@@ -119,7 +120,7 @@ impl Drop for RequestBody {
         if let (Some(rest), Some(incoming)) = (&self.rest, self.incoming.take())
             && !incoming.is_end_stream()
         {
-            match &mut *rest.remainder.lock().unwrap_or_else(PoisonError::into_inner) {
+            match &mut *rest.remainder.lock() {
                 Remainder::Answered(runtime) => drop(runtime.spawn(rest.clone().discard(incoming))),
                 remainder => *remainder = Remainder::Returned(incoming),
             }
@@ -166,8 +167,7 @@ impl Rest {
     /// withholds is not waited for, but keeps its stream open, since curl loses a response that a reset follows.
     pub(crate) async fn drain(self: Arc<Self>, is_withheld: bool) {
         let answered = Remainder::Answered(Handle::current());
-        let remainder =
-            std::mem::replace(&mut *self.remainder.lock().unwrap_or_else(PoisonError::into_inner), answered);
+        let remainder = std::mem::replace(&mut *self.remainder.lock(), answered);
         let Remainder::Returned(mut body) = remainder else { return };
         if !is_withheld && body.size_hint().lower() <= BEFORE.bytes && read(&mut body, &BEFORE).await {
             return;

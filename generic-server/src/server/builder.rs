@@ -1,12 +1,13 @@
 //! The settings of a server.
 
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 
 use apimachinery::{Str, schema::pattern};
 use arc_swap::ArcSwap;
 use audit::Auditor;
 use auth::Authorizer;
 use authn::TokenAuthenticator;
+use parking_lot::Mutex;
 use registry::admission::Admission;
 use storage::cache::Cache;
 

@@ -1,6 +1,6 @@
 //! Puts the front of a chain together: groups, stores, tasks, pages and the pipeline.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use apimachinery::request::Verb;
 use arc_swap::ArcSwap;
@@ -138,7 +138,7 @@ impl Builder {
             let deferred = match own.take() {
                 Some(own) => own,
                 None => {
-                    let deferred = std::mem::take(&mut *server.deferred.lock().unwrap_or_else(PoisonError::into_inner));
+                    let deferred = std::mem::take(&mut *server.deferred.lock());
                     if let Some(setting) = deferred.front_setting {
                         return Err(ServerError::NotFront { server: server.name, setting });
                     }

@@ -34,6 +34,7 @@ use crate::{
 };
 
 /// A row with the registry and endpoints that serve it.
+#[derive(boxed::ThreadSafe)]
 pub struct TableEntry {
     /// The row.
     pub row: Resource,
@@ -47,8 +48,6 @@ pub struct TableEntry {
     pub openapi: RowParts,
 }
 
-thread_safe::prove!(TableEntry { row, registry, endpoints, after_write, openapi });
-
 impl TableEntry {
     /// Creates an entry with neither a registry nor endpoints.
     pub(crate) fn unstored(row: Resource) -> Self {
@@ -58,7 +57,7 @@ impl TableEntry {
 
 /// One server's rows, indexed by group, version, and plural name. Readers that act on a missing row go through
 /// [`loaded`] or [`confirm`].
-#[derive(Clone, Default)]
+#[derive(Clone, Default, boxed::ThreadSafe)]
 pub struct ResourceTable {
     groups: OrdMap<Str, Arc<GroupRows>>,
     /// The number of rows.
@@ -70,8 +69,6 @@ pub struct ResourceTable {
     /// The groups that servers earlier in the chain claim in full.
     shadowed: Arc<HashSet<Str>>,
 }
-
-thread_safe::prove!(ResourceTable { groups, size, source, loading, shadowed });
 
 impl ResourceTable {
     /// Builds a table from these rows, preserving their order within each group for listings.

@@ -1,11 +1,9 @@
 //! Exports the condition of each store at scrape time: its health, its free disk space and its etcd members.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{collections::BTreeMap, sync::Arc};
 
 use histograms::families::{describe, family, labels, number};
+use parking_lot::Mutex;
 use prometheus::{
     core::{Collector, Desc},
     proto::{Metric, MetricFamily, MetricType},
@@ -34,12 +32,12 @@ impl StatusMetrics {
     }
 
     pub(super) fn extend(&self, stores: Vec<Arc<dyn Store>>) {
-        self.stores.lock().unwrap_or_else(PoisonError::into_inner).extend(stores);
+        self.stores.lock().extend(stores);
     }
 
     /// Returns each store with the value of its label.
     pub(super) fn stores(&self) -> Vec<(String, Arc<dyn Store>)> {
-        let stores = self.stores.lock().unwrap_or_else(PoisonError::into_inner);
+        let stores = self.stores.lock();
         stores.iter().enumerate().map(|(index, store)| (format!("etcd-{index}"), store.clone())).collect()
     }
 }

@@ -6,10 +6,11 @@
 use std::{
     io::{self, IoSlice},
     pin::Pin,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     task::{Context, Poll, Waker, ready},
 };
 
+use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// The size of the buffer, in bytes: four full TLS records, as much as rustls takes in one write.
@@ -43,14 +44,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Gather<S> {
         Gather(Arc::new(Mutex::new(gathered)))
     }
 
-    fn inner(&self) -> MutexGuard<'_, Gathered<S>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Ends a turn by sending the buffered data. On error, schedules another turn immediately, in which the next write
     /// or flush fails.
     pub(super) fn send(&self, cx: &mut Context<'_>) {
-        let mut inner = self.inner();
+        let mut inner = self.0.lock();
         let sent = inner.send(cx);
         inner.is_blocked = sent.is_pending();
         if let Poll::Ready(Err(error)) = sent {
@@ -61,13 +58,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Gather<S> {
 
     /// Returns whether data waits for room in the socket.
     pub(super) fn is_blocked(&self) -> bool {
-        self.inner().is_blocked
+        self.0.lock().is_blocked
     }
 
     /// Closes the sending side, unless that would block.
     pub(super) fn half_close(&self) {
         // The connection ends in any case.
-        let _ = self.inner().stream().poll_shutdown(&mut Context::from_waker(Waker::noop()));
+        let _ = self.0.lock().stream().poll_shutdown(&mut Context::from_waker(Waker::noop()));
     }
 }
 
@@ -117,13 +114,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Gathered<S> {
 
 impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Gather<S> {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        self.inner().stream().poll_read(cx, buf)
+        self.0.lock().stream().poll_read(cx, buf)
     }
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Gather<S> {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
-        self.inner().gather(cx, &[IoSlice::new(buf)])
+        self.0.lock().gather(cx, &[IoSlice::new(buf)])
     }
 
     fn poll_write_vectored(
@@ -131,7 +128,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Gather<S> {
         cx: &mut Context<'_>,
         bufs: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        self.inner().gather(cx, bufs)
+        self.0.lock().gather(cx, bufs)
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -140,12 +137,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Gather<S> {
 
     /// Defers flushing to the end of the turn.
     fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(self.inner().take_error())
+        Poll::Ready(self.0.lock().take_error())
     }
 
     /// Only flushes. The connection's owner decides when to call [`Gather::half_close`].
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.inner().send(cx)
+        self.0.lock().send(cx)
     }
 }
 
@@ -173,12 +170,12 @@ mod tests {
     impl AsyncWrite for Noted {
         fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
             let written = ready!(Pin::new(&mut self.stream).poll_write(cx, buf))?;
-            self.writes.lock().expect("no panic").push(written);
+            self.writes.lock().push(written);
             Poll::Ready(Ok(written))
         }
 
         fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-            self.writes.lock().expect("no panic").push(0);
+            self.writes.lock().push(0);
             Poll::Ready(Ok(()))
         }
 
@@ -204,7 +201,7 @@ mod tests {
     #[tokio::test]
     async fn small_writes_leave_together_and_large_ones_in_full_buffers() {
         let (mut gather, writes, mut other) = noted(1 << 20);
-        let noted = || mem::take(&mut *writes.lock().expect("no panic"));
+        let noted = || mem::take(&mut *writes.lock());
         for _ in 0..3 {
             gather.write_all(&[1; 1000]).await.expect("there is room");
             gather.flush().await.expect("it is put off");

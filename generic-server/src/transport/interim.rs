@@ -5,12 +5,13 @@
 use std::{
     io,
     pin::Pin,
-    sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, LazyLock},
     task::{Context, Poll, ready},
 };
 
 use futures_util::task::AtomicWaker;
 use http::{HeaderMap, HeaderName, header::EXPECT};
+use parking_lot::Mutex;
 use tokio::{io::AsyncWrite, sync::oneshot};
 
 use super::hpack;
@@ -52,10 +53,6 @@ impl Interim {
         let waits = tokens.any(|token| token.trim_ascii().eq_ignore_ascii_case(b"100-continue"));
         waits.then(|| Expectation { interim: self.clone(), stream })
     }
-
-    fn streams(&self) -> MutexGuard<'_, Vec<(u32, oneshot::Sender<()>)>> {
-        self.0.streams.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl Expectation {
@@ -66,7 +63,7 @@ impl Expectation {
         }
         let (sender, is_in_line) = oneshot::channel();
         {
-            let mut streams = self.interim.streams();
+            let mut streams = self.interim.0.streams.lock();
             streams.retain(|(_, request)| !request.is_closed());
             streams.push((self.stream, sender));
         }
@@ -103,7 +100,7 @@ impl Writer {
     /// Puts the responses that are due in line. `framed` makes the frames of a stream's header block.
     pub(super) fn take_due(&mut self, cx: &Context<'_>, framed: impl Fn(u32, &[u8]) -> Vec<u8>) {
         self.interim.0.writer.register(cx.waker());
-        let due = std::mem::take(&mut *self.interim.streams());
+        let due = std::mem::take(&mut *self.interim.0.streams.lock());
         for (stream, request) in due {
             let mut block = Vec::new();
             // This may be the first block since the client shrank its table, and must then confirm the size.

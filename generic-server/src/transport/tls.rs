@@ -3,15 +3,10 @@
 //! A client certificate is requested, but only possession of its key is verified here. Authentication validates it, so
 //! that a bad certificate gets a 401 instead of a broken connection.
 
-use std::{
-    collections::HashSet,
-    fmt,
-    net::IpAddr,
-    path::PathBuf,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{collections::HashSet, fmt, net::IpAddr, path::PathBuf, sync::Arc};
 
 use arc_swap::ArcSwap;
+use parking_lot::Mutex;
 use reload::Stamp;
 use rustls::{
     CipherSuite, DistinguishedName, ServerConfig, SupportedCipherSuite,
@@ -158,7 +153,7 @@ impl Tls {
     /// # Errors
     /// The first invalid one; see [`Self::load`].
     pub fn reload(&self) -> Result<bool, TlsError> {
-        let mut files = self.files.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut files = self.files.lock();
         let mut results: Vec<_> = files.pairs.iter_mut().map(Parsed::reload).collect();
         results.extend(files.authorities.iter_mut().map(Parsed::reload));
         let has_changed = results.iter().any(|result| matches!(result, Ok(true)));

@@ -10,7 +10,7 @@ use std::{
     panic::{AssertUnwindSafe, catch_unwind},
     pin::Pin,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
     task::{Context, Poll, Wake, Waker},
@@ -18,6 +18,7 @@ use std::{
 };
 
 use hyper::rt::Executor;
+use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::gather::Gather;
@@ -72,7 +73,7 @@ impl Turns {
 
     /// Polls the requests that yielded, and returns whether there were any.
     fn resume(&self) -> bool {
-        let yielded = std::mem::take(&mut *self.yielded());
+        let yielded = std::mem::take(&mut *self.0.yielded.lock());
         let any = !yielded.is_empty();
         for request in yielded.into_iter().filter_map(|request| self.poll_inline(request)) {
             tokio::spawn(request);
@@ -92,10 +93,6 @@ impl Turns {
         matches!(polled, Ok(Poll::Pending)).then_some(request)
     }
 
-    fn yielded(&self) -> MutexGuard<'_, Vec<Running>> {
-        self.0.yielded.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn is_over(&self) -> bool {
         u128::from(self.0.spent.load(Relaxed)) >= TURN.as_nanos()
     }
@@ -113,7 +110,7 @@ where
         self.0.woken.0.store(false, Relaxed);
         let Some(request) = self.poll_inline(Box::pin(request)) else { return };
         if self.0.woken.0.load(Relaxed) && !self.is_over() {
-            self.yielded().push(request);
+            self.0.yielded.lock().push(request);
         } else {
             tokio::spawn(request);
         }
@@ -134,10 +131,10 @@ mod tests {
         let done = Arc::new(Mutex::new(Vec::new()));
         let note = |name: &'static str| {
             let done = done.clone();
-            async move { done.lock().expect("no panic").push(name) }
+            async move { done.lock().push(name) }
         };
         let (send, receive) = oneshot::channel::<()>();
-        let done_now = || done.lock().expect("no panic").clone();
+        let done_now = || done.lock().clone();
         let late = note("waits");
         turns.execute(async {
             drop(receive.await);
@@ -173,7 +170,7 @@ mod tests {
             }
         };
         turns.within(pin!(connection), &Gather::new(tokio::io::empty())).await;
-        assert!(turns.yielded().is_empty());
+        assert!(turns.0.yielded.lock().is_empty());
         let mut all = [finished.recv().await, finished.recv().await, finished.recv().await];
         all.sort_unstable();
         assert_eq!(all, [1, 2, 3].map(Some));

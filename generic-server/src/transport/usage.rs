@@ -3,14 +3,9 @@
 //! Connections are accepted under a [`Hold`], and [`Usage::close`] succeeds only while there is none. A connection is
 //! therefore either accepted and served, or left in the socket's queue for the next process.
 
-use std::{
-    future::poll_fn,
-    pin::pin,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    task::Poll,
-    time::Duration,
-};
+use std::{future::poll_fn, pin::pin, sync::Arc, task::Poll, time::Duration};
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 /// The clients of a server, and other work that it must finish. Clones are handles to the same state.
@@ -78,7 +73,7 @@ impl Usage {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

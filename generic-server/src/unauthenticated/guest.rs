@@ -1,10 +1,11 @@
 //! What one unauthenticated connection holds, and the place that this gives it among the others.
 
 use std::sync::{
-    Arc, Mutex, MutexGuard, PoisonError,
+    Arc,
     atomic::{AtomicBool, Ordering::Relaxed},
 };
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::{Eviction, Held, IpAddr, STORM, UNIT, UnauthenticatedConnections, Waiting, busy};
@@ -157,18 +158,14 @@ impl Guest {
 
     /// Returns whether it is evicted, and has already been answered as a stranger. Further requests are not worth running.
     fn is_hopeless(&self) -> bool {
-        self.0.eviction.is_due.load(Relaxed) && self.load().has_response
-    }
-
-    fn load(&self) -> MutexGuard<'_, Load> {
-        self.0.load.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.eviction.is_due.load(Relaxed) && self.0.load.lock().has_response
     }
 
     fn update(&self, change: impl FnOnce(&mut Load)) {
         if self.is_known() {
             return;
         }
-        let mut load = self.load();
+        let mut load = self.0.load.lock();
         let was_busy = load.is_busy();
         change(&mut load);
         if was_busy && !load.is_busy() {
@@ -231,7 +228,7 @@ impl OpenRequest {
     pub(crate) fn schedule(&self) -> Option<Scheduled> {
         let (guest, bytes) = (self.guest.clone(), self.bytes);
         let backlog = &guest.0.strangers.backlog;
-        let is_full = backlog.load(Relaxed) > busy::budget() / 2 && guest.load().requests > bytes;
+        let is_full = backlog.load(Relaxed) > busy::budget() / 2 && guest.0.load.lock().requests > bytes;
         if is_full || guest.is_hopeless() {
             return None;
         }

@@ -4,13 +4,12 @@ use std::{
     fs::{self, File},
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
-    sync::Mutex,
     time::{Duration, Instant},
 };
 
 use anyhow::{Context as _, Result, bail};
+use parking_lot::Mutex;
 use rustix::process::{Pid, Signal, kill_process};
-use thread_safe::lock;
 
 /// A process that is killed when this is dropped.
 pub(crate) struct Process {
@@ -38,7 +37,7 @@ impl Process {
     }
 
     pub(crate) fn id(&self) -> u32 {
-        lock(&self.child).id()
+        self.child.lock().id()
     }
 
     /// Returns the user and system time of all threads so far, to a clock tick (10 ms).
@@ -46,7 +45,7 @@ impl Process {
         let stat = fs::read_to_string(format!("/proc/{}/stat", self.id()))?;
         let fields = stat.rsplit(')').next().unwrap_or_default().split_whitespace();
         let ticks = fields.skip(11).take(2).map(str::parse::<u64>).sum::<Result<u64, _>>()?;
-        Ok(*lock(&self.earlier_cpu) + Duration::from_millis(ticks * 10))
+        Ok(*self.earlier_cpu.lock() + Duration::from_millis(ticks * 10))
     }
 
     /// Returns the CPU time of the threads that are alive, which is exact enough for an idle process.
@@ -75,7 +74,7 @@ impl Process {
 
     /// Fails, with the end of the log, if the process has exited.
     pub(crate) fn ensure_running(&self) -> Result<()> {
-        match lock(&self.child).try_wait()? {
+        match self.child.lock().try_wait()? {
             Some(status) => bail!("the process ended with {status}:\n{}", self.log_tail()),
             None => Ok(()),
         }
@@ -83,7 +82,7 @@ impl Process {
 
     /// Returns whether the process has exited. Fails if it has failed.
     pub(crate) fn has_finished(&mut self) -> Result<bool> {
-        match lock(&self.child).try_wait()? {
+        match self.child.lock().try_wait()? {
             Some(status) if !status.success() => bail!("the process ended with {status}:\n{}", self.log_tail()),
             status => Ok(status.is_some()),
         }
@@ -97,13 +96,13 @@ impl Process {
 
     /// Sends a signal and waits for the exit. After a minute, it kills the process.
     pub(crate) async fn stop(&self, signal: Signal) -> Result<()> {
-        if lock(&self.child).try_wait()?.is_none() {
-            kill_process(Pid::from_child(&lock(&self.child)), signal)?;
+        if self.child.lock().try_wait()?.is_none() {
+            kill_process(Pid::from_child(&self.child.lock()), signal)?;
         }
         let deadline = Instant::now() + Duration::from_secs(60);
-        while lock(&self.child).try_wait()?.is_none() {
+        while self.child.lock().try_wait()?.is_none() {
             if Instant::now() > deadline {
-                lock(&self.child).kill()?;
+                self.child.lock().kill()?;
             }
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
@@ -115,8 +114,8 @@ impl Process {
         let cpu = self.cpu()?;
         self.stop(Signal::TERM).await?;
         let next = spawn()?;
-        std::mem::swap(&mut *lock(&self.child), &mut *lock(&next.child));
-        *lock(&self.earlier_cpu) = cpu;
+        std::mem::swap(&mut *self.child.lock(), &mut *next.child.lock());
+        *self.earlier_cpu.lock() = cpu;
         Ok(())
     }
 }
@@ -146,7 +145,7 @@ fn mebibytes(status: &str, field: &str) -> Result<f64> {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        let _ = lock(&self.child).kill();
-        let _ = lock(&self.child).wait();
+        let _ = self.child.lock().kill();
+        let _ = self.child.lock().wait();
     }
 }

@@ -12,7 +12,7 @@ use serde_json::Value;
 /// The crate layers, bottom up. Each crate depends only on lower layers.
 const LAYERS: [&[&str]; 20] = [
     &["workspace-hack"],
-    &["boxed", "platform", "sandbox", "server-local", "thread-safe", "tonic-prost-build"],
+    &["boxed", "platform", "server-local", "tonic-prost-build"],
     &["apimachinery", "histograms", "net", "profiles"],
     &["supervisor"],
     &["reload"],

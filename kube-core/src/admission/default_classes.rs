@@ -1,12 +1,10 @@
 //! DefaultStorageClass and DefaultIngressClass: assign the default class to objects that specify none.
 
-use std::{
-    cmp::Reverse,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{cmp::Reverse, sync::Arc};
 
 use apimachinery::{Str, Value, meta::status::Status};
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use registry::{
     Derived, Lister,
     admission::{Admission, Attributes, Operation, Steps},
@@ -78,7 +76,7 @@ impl DefaultClass {
     /// Returns the default class. If there are several, the newest wins, then the first by name.
     async fn default(&self) -> Result<Option<Str>, Status> {
         let snapshot = self.classes.synced().await?;
-        let mut defaults = self.defaults.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut defaults = self.defaults.lock();
         defaults.update(&self.classes, &snapshot, |object, _| {
             let class = self.classes.decode(&object.json())?;
             let is_marked = |mark: &&str| class.str_at(&["metadata", "annotations", mark]) == Some("true");

@@ -2,7 +2,6 @@
 
 use std::{
     collections::{BTreeMap, HashMap},
-    sync::{Mutex, PoisonError},
     time::Instant,
 };
 
@@ -12,6 +11,7 @@ use apimachinery::{
 };
 use async_trait::async_trait;
 use aws_lc_rs::digest::{SHA256, digest};
+use parking_lot::Mutex;
 use registry::admission::{Admission, Attributes, Operation, Steps};
 use supervisor::TokenBucket;
 
@@ -115,7 +115,7 @@ impl Admission for EventRate {
         // Every limit counts the event, even if another limit rejects it.
         for (limit, buckets) in &self.0 {
             let key = key(limit.kind, a, event);
-            let mut buckets = buckets.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut buckets = buckets.lock();
             if !buckets.take(limit, &key, now) {
                 let kind = KINDS.iter().find(|(_, kind)| *kind == limit.kind).map_or("", |(name, _)| name);
                 reached.push(format!("limit reached on type {kind} for key {key}"));

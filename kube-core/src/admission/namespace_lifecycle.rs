@@ -3,12 +3,13 @@
 
 use std::{
     collections::VecDeque,
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
 use apimachinery::{Str, Value, codec::scan, meta::status::Status};
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use registry::{
     Lister,
     admission::{Admission, Attributes, Operation, Steps},
@@ -34,7 +35,7 @@ struct JustDeleted(Mutex<VecDeque<(Instant, Str)>>);
 
 impl JustDeleted {
     fn note(&self, name: &str) {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock();
         all.retain(|(at, other)| at.elapsed() < DELETED_FOR && other != name);
         if all.len() == MAX_DELETED {
             all.pop_front();
@@ -43,7 +44,7 @@ impl JustDeleted {
     }
 
     fn has(&self, name: &str) -> bool {
-        let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let all = self.0.lock();
         all.iter().any(|(at, deleted)| deleted == name && at.elapsed() < DELETED_FOR)
     }
 }

@@ -2,11 +2,12 @@
 
 use std::{
     collections::HashMap,
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
 use apimachinery::{Str, Value, meta::status::Status};
+use parking_lot::Mutex;
 use registry::Lister;
 use storage::cache::{Object, Snapshot};
 
@@ -50,7 +51,7 @@ impl<T> Parsed<T> {
     /// 503 or similar until the cache has synced.
     pub(super) async fn in_namespace(&self, namespace: &str) -> Result<Vec<Arc<T>>, Status> {
         let (known, is_latest) = self.known(namespace).await?;
-        let asked = || self.asked.lock().unwrap_or_else(PoisonError::into_inner);
+        let asked = || self.asked.lock();
         if is_latest || !known.is_empty() || asked().get(namespace).is_some_and(|at| at.elapsed() < ASKED_FOR) {
             return Ok(known);
         }
@@ -94,7 +95,7 @@ impl<T> Parsed<T> {
     }
 
     fn read(&self, object: &Object, snapshot: &Snapshot) -> Result<Arc<T>, Status> {
-        let mut kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut kept = self.kept.lock();
         if let Some((serial, parsed)) = kept.get(object.key())
             && *serial == object.serial()
         {

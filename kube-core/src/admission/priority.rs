@@ -1,6 +1,6 @@
 //! Priority: sets a pod's priority from its PriorityClass.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use apimachinery::{
     Value,
@@ -9,6 +9,7 @@ use apimachinery::{
 };
 use async_trait::async_trait;
 use generic_server::tasks::Task;
+use parking_lot::Mutex;
 use registry::{
     Derived, Lister, Registry,
     admission::{Admission, Attributes, Operation, Steps},
@@ -173,7 +174,7 @@ impl Priority {
     /// Returns the default class. If there are several, the lowest value wins.
     async fn default_class(&self) -> Result<Option<Value>, Status> {
         let snapshot = self.classes.synced().await?;
-        let mut defaults = self.defaults.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut defaults = self.defaults.lock();
         defaults.update(&self.classes, &snapshot, |class, _| {
             Ok(Some(self.classes.decode(&class.json())?).filter(is_default))
         });

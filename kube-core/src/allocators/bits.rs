@@ -1,7 +1,7 @@
 //! An allocation bitmap for a range, stored in one object and updated by compare-and-swap. It uses upstream's format,
 //! so both implementations can share a store.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use apimachinery::{
     Value,
@@ -11,6 +11,7 @@ use apimachinery::{
 };
 use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
 use bytes::Bytes;
+use parking_lot::Mutex;
 use registry::Backing;
 use storage::{Error as StoreError, Expect, Revision, Store};
 
@@ -148,12 +149,12 @@ impl Map {
 
     /// Returns the range and its last known usage, without reading the store.
     pub(super) fn usage(&self) -> Option<(String, Usage)> {
-        let allocated = (*self.allocated.lock().unwrap_or_else(PoisonError::into_inner))?;
+        let allocated = (*self.allocated.lock())?;
         Some((self.free.range.clone(), Usage { allocated, size: self.free.taken.len() as u128 }))
     }
 
     fn note_usage(&self, bits: &Bits) {
-        *self.allocated.lock().unwrap_or_else(PoisonError::into_inner) = Some(bits.taken().count());
+        *self.allocated.lock() = Some(bits.taken().count());
     }
 
     /// Reads the allocations. A different stored range is mapped onto the configured one.

@@ -1,18 +1,15 @@
 //! Tells whether another program holds a lease, by the same rules as a candidate that yields to it.
 
-use std::{
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use apimachinery::{
     Str,
     meta::{Timestamp, status::Status},
 };
 use generic_server::tasks::TaskResult;
+use parking_lot::Mutex;
 use registry::{Lister, read_error};
 use storage::cache::{CacheEntry, Everything, Scope};
-use thread_safe::lock;
 use tokio::time::Instant;
 
 use super::{
@@ -53,7 +50,7 @@ impl LeaseObserver {
     /// # Errors
     /// The watch cache is not synced.
     pub fn held_for(&self) -> Result<Option<Duration>, Status> {
-        let mut seen = lock(&self.seen);
+        let mut seen = self.seen.lock();
         let snapshot = self.leases.cache().synced().map_err(|error| read_error(&error))?;
         // Nobody can renew an unreadable lease.
         let object = snapshot.get(&self.leases.key(NAMESPACE, self.name)).and_then(CacheEntry::object);
@@ -64,7 +61,7 @@ impl LeaseObserver {
 
     /// Starts over, so that the change which a restore has made to the lease does not count as a renewal.
     pub fn forget(&self) {
-        *lock(&self.seen) = Seen::default();
+        *self.seen.lock() = Seen::default();
         // If this fails, the next look is the first.
         let _ = self.held_for();
     }

@@ -2,10 +2,11 @@
 
 use std::{
     collections::{HashMap, HashSet},
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
 };
 
 use apimachinery::{Str, Value, meta::Status};
+use parking_lot::Mutex;
 use registry::{Lister, Listers};
 use storage::cache::{Object, Snapshot};
 
@@ -145,7 +146,7 @@ impl Sources {
         }
         if matches!(kind, Kind::Volume | Kind::Secret) {
             let volumes = freshness.read(&self.volumes).await?;
-            let mut bound = self.bound.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut bound = self.bound.lock();
             bound.update(&self.volumes, volumes);
             let is_mounted = match kind {
                 Kind::Volume => bound
@@ -187,7 +188,7 @@ impl Sources {
 
     /// Returns the references of a pod in the snapshot, parsed once for each state.
     fn names(&self, snapshot: &Snapshot, pod: &Object) -> Arc<Names> {
-        let kept = || self.kept.lock().unwrap_or_else(PoisonError::into_inner);
+        let kept = || self.kept.lock();
         if let Some((_, names)) = kept().get(pod.key()).filter(|(serial, _)| *serial == pod.serial()) {
             return names.clone();
         }

@@ -1,12 +1,13 @@
 //! Makes a dry run of a start, and reports its errors.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use assembly::{chain::Environment, instance::Instance};
 use backup::PendingFiles;
 use configuration::{config::Config, flags::FLAGS};
 use flags::{Flag, Parsed, ValueKind};
 use outbound::egress::Egress;
+use parking_lot::Mutex;
 use storage::encrypt::Encryption;
 
 use super::report::Report;
@@ -43,7 +44,7 @@ pub(super) async fn check(config: &Config, flags: &Parsed, report: &mut Report) 
 pub(super) async fn dry_run(config: &Config) -> (Vec<String>, Option<Opened>) {
     let environment = Environment { dry_run: Some(Mutex::default()), ..Environment::default() };
     let ended = Instance::dry_run(config, &environment).await;
-    let errors = environment.dry_run.unwrap_or_default().into_inner().unwrap_or_else(PoisonError::into_inner);
+    let errors = environment.dry_run.unwrap_or_default().into_inner();
     let errors = errors.iter().chain(ended.as_ref().err()).map(|error| format!("{error:#}")).collect();
     (errors, ended.ok().map(|(egress, encryption)| Opened { egress, encryption }))
 }

@@ -1,15 +1,13 @@
 //! Mirrors of the kinds that policies name as their parameters, started when a write first needs them.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::HashMap, sync::Arc};
 
 use apimachinery::{
     Value,
     meta::{GroupVersionKind, Status},
 };
 use outbound::{CallError, ClusterClient};
+use parking_lot::Mutex;
 
 use super::{
     Collection, Mirror,
@@ -32,8 +30,8 @@ impl ParamMirrors {
     /// # Errors
     /// 503 if the cluster does not say.
     pub(crate) async fn find(&self, kind: &GroupVersionKind) -> Result<Option<Arc<Mirror>>, Status> {
-        self.started().retain(|_, mirror| !mirror.store.is_unserved());
-        let started = self.started().get(kind).cloned();
+        self.started.lock().retain(|_, mirror| !mirror.store.is_unserved());
+        let started = self.started.lock().get(kind).cloned();
         if started.is_some() {
             return Ok(started);
         }
@@ -42,17 +40,13 @@ impl ParamMirrors {
         })?;
         Ok(found.map(|collection| {
             let start = || Mirror::start(self.cluster.clone(), collection);
-            self.started().entry(kind.clone()).or_insert_with(start).clone()
+            self.started.lock().entry(kind.clone()).or_insert_with(start).clone()
         }))
     }
 
     /// Ends the mirrors of the kinds that are no longer needed.
     pub(crate) fn retain(&self, is_needed: impl Fn(&GroupVersionKind) -> bool) {
-        self.started().retain(|kind, _| is_needed(kind));
-    }
-
-    fn started(&self) -> MutexGuard<'_, HashMap<GroupVersionKind, Arc<Mirror>>> {
-        self.started.lock().unwrap_or_else(PoisonError::into_inner)
+        self.started.lock().retain(|kind, _| is_needed(kind));
     }
 
     async fn discover(&self, kind: &GroupVersionKind) -> Result<Option<Collection>, CallError> {

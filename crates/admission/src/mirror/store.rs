@@ -3,7 +3,7 @@
 
 use std::{
     sync::{
-        Arc, Mutex, PoisonError, Weak,
+        Arc, Weak,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
     time::Duration,
@@ -18,6 +18,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use generic_server::offload;
 use outbound::{Call, CallError, ClusterClient, WatchLines};
+use parking_lot::Mutex;
 use registry::{StoredForm, resource::Resource};
 use storage::{Error, Event, Expect, KeyValue, Range, RangeResult, Revision, Sink, Store, Watch};
 use tokio::sync::watch;
@@ -115,7 +116,7 @@ impl ClusterStore {
 
     async fn list(&self) -> Result<RangeResult, CallError> {
         let first = self.first_page(PAGE).await?;
-        *self.listed.lock().unwrap_or_else(PoisonError::into_inner) = first.as_ref().map(|(index, _)| *index);
+        *self.listed.lock() = first.as_ref().map(|(index, _)| *index);
         self.was_away.store(false, Relaxed);
         self.is_unserved.store(first.is_none(), Relaxed);
         let Some((index, mut page)) = first else {
@@ -151,7 +152,7 @@ impl ClusterStore {
         let now = self.first_page(1).await.map_err(|error| self.failed(error))?;
         let current = now.as_ref().map_or(Ok(UNSERVED), |(_, page)| revision_of(page));
         let current = current.map_err(|error| self.failed(error))?;
-        let listed = *self.listed.lock().unwrap_or_else(PoisonError::into_inner);
+        let listed = *self.listed.lock();
         if now.map(|(index, _)| index) != listed || current < after || self.was_away.load(Relaxed) {
             return Err(Error::Compacted { oldest: current });
         }

@@ -4,10 +4,7 @@
 use std::{
     collections::{HashMap, HashSet},
     hash::BuildHasher as _,
-    sync::{
-        Mutex,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
     time::Instant,
 };
 
@@ -16,8 +13,8 @@ use apimachinery::{
     meta::{Meta, OwnerReference},
 };
 use histograms::recent::RETENTION;
+use parking_lot::Mutex;
 use registry::admission::{Attributes, Operation};
-use thread_safe::lock;
 
 /// The objects that a healthy webhook may deny with a 5xx in a row.
 const TOLERATED: usize = 5;
@@ -44,7 +41,7 @@ impl Crashes {
     /// Records a denial with a 5xx.
     pub(super) fn extend(&self, a: &Attributes<'_>, object: &Value) {
         let key = key(a);
-        let mut streaks = lock(&self.streaks);
+        let mut streaks = self.streaks.lock();
         streaks.retain(|_, streak| streak.last.elapsed() < RETENTION);
         let (count, mut objects) =
             streaks.remove(&key).map(|streak| (streak.count, streak.objects)).unwrap_or_default();
@@ -60,7 +57,7 @@ impl Crashes {
     /// Records any other verdict.
     pub(super) fn end(&self, a: &Attributes<'_>, is_admitted: bool) {
         self.has_admitted.fetch_or(is_admitted, Relaxed);
-        let mut streaks = lock(&self.streaks);
+        let mut streaks = self.streaks.lock();
         if !streaks.is_empty() {
             streaks.remove(&key(a));
         }
@@ -68,7 +65,7 @@ impl Crashes {
 
     /// Describes the longest recent run, if it is too long.
     pub(super) fn describe(&self) -> Option<String> {
-        let streaks = lock(&self.streaks);
+        let streaks = self.streaks.lock();
         let crashes = streaks.iter().filter(|(_, it)| it.objects.len() > TOLERATED && it.last.elapsed() < RETENTION);
         let ((_, resource, _, operation), Streak { count, .. }) = crashes.max_by_key(|(_, it)| it.count)?;
         let operation = operation.name();

@@ -1,9 +1,10 @@
 //! Lists the admission webhooks in effect, with their health.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use apimachinery::{Str, meta::status::Status};
 use outbound::WebhookHealth;
+use parking_lot::Mutex;
 
 use super::source::{Hook, WebhookSource};
 
@@ -46,7 +47,7 @@ impl WebhookState {
 impl WebhookInventory {
     pub(super) fn add(&self, source: WebhookSource) -> Arc<WebhookSource> {
         let source = Arc::new(source);
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).push(source.clone());
+        self.0.lock().push(source.clone());
         source
     }
 
@@ -55,7 +56,7 @@ impl WebhookInventory {
     /// # Errors
     /// A cache has not synced, or a configuration is unreadable.
     pub async fn list(&self) -> Result<Vec<WebhookState>, Status> {
-        let sources = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let sources = self.0.lock().clone();
         let mut states = Vec::new();
         for source in sources {
             let hooks = source.all().await?;

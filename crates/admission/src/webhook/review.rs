@@ -2,7 +2,6 @@
 
 use apimachinery::{Str, Value, codec::base64, meta::go_text::quote};
 use outbound::{KnownKinds, ReviewKind, decode_review, stated_kind};
-use thread_safe::lock;
 
 use super::Target;
 use crate::engine::MatchedWrite;
@@ -50,7 +49,7 @@ pub(super) fn question(version: Version, uid: &str, found: &MatchedWrite<'_>, ta
     let version = version.name();
     let head =
         format!(r#"{{"kind":"AdmissionReview","apiVersion":"admission.k8s.io/{version}","request":{{"uid":"{uid}","#);
-    let mut encodings = lock(&found.encodings);
+    let mut encodings = found.encodings.lock();
     let [request, object, old] = encodings.of(&found.subject, &target.matched, &target.documents);
     [head.as_bytes(), request, br#""object":"#, object, br#","oldObject":"#, old, b"}}"].concat()
 }

@@ -4,11 +4,9 @@
 //! gives each to the thread's [`CauseRecorder`], under the field and the message that the client gets. The message is
 //! only a key, and is never parsed. Without a recorder, no cause is built.
 
-use std::{
-    cell::RefCell,
-    collections::HashMap,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{cell::RefCell, collections::HashMap, sync::Arc};
+
+use parking_lot::Mutex;
 
 use super::{BadValue, FieldError, FieldErrorKind, Quantity};
 use crate::Str;
@@ -123,12 +121,12 @@ impl CauseRecorder {
     /// Returns the causes of an entry in a status's `details.causes`. For a status without any, and for a warning,
     /// `field` is empty.
     pub fn causes(&self, field: &str, message: &str) -> Vec<RefusalCause> {
-        let recorded = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let recorded = self.0.lock();
         recorded.causes.get(&(field.to_owned(), message.to_owned())).cloned().unwrap_or_default()
     }
 
     fn add(&self, field: &str, message: String, cause: RefusalCause) {
-        let mut recorded = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut recorded = self.0.lock();
         if recorded.bytes > MAX_RECORDED {
             return;
         }

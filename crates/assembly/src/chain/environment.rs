@@ -3,12 +3,13 @@
 use std::{
     net::TcpListener,
     path::Path,
-    sync::{Arc, Mutex, OnceLock, PoisonError},
+    sync::{Arc, OnceLock},
 };
 
 use anyhow::{Error, Result, anyhow, ensure};
 use controllers::framework::Backlog;
 use generic_server::config_files::plain_io_error;
+use parking_lot::Mutex;
 use rustix::fs::{Access, access};
 use storage::embedded::{FileSystem as _, LocalFiles};
 
@@ -50,7 +51,7 @@ impl Environment {
     pub fn step<T>(&self, result: Result<T>) -> Result<Option<T>> {
         match (result, &self.dry_run) {
             (Err(error), Some(errors)) => {
-                errors.lock().unwrap_or_else(PoisonError::into_inner).push(error);
+                errors.lock().push(error);
                 Ok(None)
             }
             (result, _) => result.map(Some),

@@ -1,6 +1,6 @@
 //! A control plane in memory for `validate`, without a port, files, keys, or any way to reach another server.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use admission::RestMapper;
 use anyhow::{Error, Result};
@@ -12,6 +12,7 @@ use generic_server::{
     tasks::Tasks,
     transport::Lifecycle,
 };
+use parking_lot::Mutex;
 use pki::Pki;
 use registry::{Listers, Registries};
 use validate::engine::{Cluster, Collector};
@@ -53,7 +54,7 @@ pub async fn cluster(config: &Config) -> Result<Cluster> {
 }
 
 fn take_errors(environment: &Environment) -> Vec<Error> {
-    let errors = environment.dry_run.iter().map(|errors| errors.lock().unwrap_or_else(PoisonError::into_inner));
+    let errors = environment.dry_run.iter().map(|errors| errors.lock());
     errors.flat_map(|mut errors| std::mem::take(&mut *errors)).collect()
 }
 

@@ -3,15 +3,13 @@
 mod hooks;
 mod page;
 
-use std::{
-    fmt,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{fmt, sync::Arc};
 
 use apimachinery::request::RequestInfo;
 use auth::User;
 use generic_server::logging::escaped;
 pub(super) use hooks::{authorizer, escalation};
+use parking_lot::Mutex;
 
 use super::assembly::Assembly;
 
@@ -109,16 +107,16 @@ pub struct RefusalLog(Mutex<Refusals>);
 impl RefusalLog {
     /// Returns a copy of the refusals so far.
     pub fn get(&self) -> Refusals {
-        self.lock().clone()
+        self.0.lock().clone()
     }
 
     /// Returns the refusals, and forgets them.
     pub fn take(&self) -> Refusals {
-        std::mem::take(&mut self.lock())
+        std::mem::take(&mut self.0.lock())
     }
 
     fn add(&self, refusal: Refusal) {
-        let mut all = self.lock();
+        let mut all = self.0.lock();
         if let Some(known) = all.kept.iter_mut().find(|known| known.key() == refusal.key()) {
             *known = Refusal { count: known.count + 1, ..refusal };
         } else if all.kept.len() < MAX_KEPT {
@@ -128,10 +126,6 @@ impl RefusalLog {
         } else {
             all.dropped += 1;
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Refusals> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

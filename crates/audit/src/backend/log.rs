@@ -8,13 +8,14 @@ use std::{
     fs::{File, OpenOptions},
     io::{self, IoSlice, Write},
     mem,
-    sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     thread,
     time::{Duration, Instant},
 };
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use tokio::sync::oneshot;
 
 pub use super::rotate::LogFile;
@@ -53,7 +54,7 @@ struct Owned(Arc<Shared>);
 
 impl Drop for Owned {
     fn drop(&mut self) {
-        lock(&self.0).ended = true;
+        self.0.state.lock().ended = true;
         self.0.wake.notify_one();
     }
 }
@@ -120,10 +121,6 @@ fn far() -> Instant {
     Instant::now() + Duration::from_secs(365 * 24 * 60 * 60)
 }
 
-fn lock(shared: &Shared) -> MutexGuard<'_, State> {
-    shared.state.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Log {
     /// Creates a log that writes to standard output.
     ///
@@ -169,7 +166,7 @@ impl Log {
     /// Appends lines in order. `waits` is whether the caller awaits the result.
     pub(super) fn push(&self, lines: Vec<Bytes>, waits: bool) -> Ack {
         let size: usize = lines.iter().map(Bytes::len).sum();
-        let mut state = lock(&self.shared);
+        let mut state = self.shared.state.lock();
         if state.bytes > 0 && state.bytes + size > MAX_WAITING {
             drop(state);
             self.shared.metrics.lost(PLUGIN, lines.len(), "the log does not keep up");
@@ -213,7 +210,7 @@ struct Flush {
 
 impl Drop for Flush {
     fn drop(&mut self) {
-        let mut state = lock(&self.shared);
+        let mut state = self.shared.state.lock();
         if state.writes != self.writes {
             return; // another request's write included the entry
         }
@@ -263,7 +260,7 @@ impl Shared {
         state.is_urgent = false;
         let entries = mem::take(&mut state.pending);
         drop(state);
-        let mut writer = self.writer.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut writer = self.writer.lock();
         let lines = entries.iter().flat_map(|entry| &entry.lines);
         let (count, size) = lines.fold((0, 0), |(count, size), line| (count + 1, size + line.len()));
         // If a panic left `is_writing` set, no thread would ever write again.
@@ -272,7 +269,7 @@ impl Shared {
         }
         let room = writer.room();
         drop(writer);
-        let mut state = lock(self);
+        let mut state = self.state.lock();
         state.bytes -= size;
         state.room = room;
         state.is_writing = false;
@@ -288,16 +285,16 @@ impl Shared {
 
     /// Waits for entries. Returns `None` when there will be no more.
     fn next(&self) -> Option<MutexGuard<'_, State>> {
-        let mut state = lock(self);
+        let mut state = self.state.lock();
         let mut until = Instant::now() + LINGER;
         while state.is_writing || !(state.is_urgent || state.ended) {
             let left = if state.is_writing { LINGER } else { until.saturating_duration_since(Instant::now()) };
             if !left.is_zero() {
                 state.rest = Rest::Gathers;
-                state = self.wake.wait_timeout(state, left).unwrap_or_else(PoisonError::into_inner).0;
+                self.wake.wait_for(&mut state, left);
             } else if state.pending.is_empty() {
                 state.rest = Rest::Sleeps;
-                state = self.wake.wait(state).unwrap_or_else(PoisonError::into_inner);
+                self.wake.wait(&mut state);
                 until = Instant::now() + LINGER;
             } else {
                 break;
@@ -430,12 +427,12 @@ mod tests {
             while fs_text(folder.path()).is_empty() {
                 thread::yield_now();
             }
-            while lock(&log.shared).is_writing {
+            while log.shared.state.lock().is_writing {
                 thread::yield_now();
             }
             assert!(log.push(line("begun".to_owned()), false).is_ready());
             drop(log.push(line("done".to_owned()), true));
-            while lock(&log.shared).is_writing || lock(&log.shared).is_urgent {
+            while log.shared.state.lock().is_writing || log.shared.state.lock().is_urgent {
                 thread::yield_now(); // the thread got there first
             }
             assert_eq!(fs_text(folder.path()), "first\nbegun\ndone\n");
@@ -446,7 +443,7 @@ mod tests {
     async fn concurrent_waiters_share_a_write() {
         let folder = tempfile::tempdir().expect("a directory");
         let log = log(folder.path(), None);
-        while lock(&log.shared).rest != Rest::Sleeps {
+        while log.shared.state.lock().rest != Rest::Sleeps {
             thread::yield_now();
         }
         let write = async |text: &str| {
@@ -454,7 +451,7 @@ mod tests {
             assert_eq!(fs_text(folder.path()), "a\nb\nc\n");
         };
         tokio::join!(write("a"), write("b"), write("c"));
-        assert_eq!(lock(&log.shared).writes, 1);
+        assert_eq!(log.shared.state.lock().writes, 1);
     }
 
     fn fs_text(folder: &std::path::Path) -> String {
@@ -489,9 +486,9 @@ mod tests {
             assert!(numbers.eq(expect.iter().map(String::as_str)), "the lines of {writer}");
         }
         // A write answers its waiters before it releases their bytes.
-        while lock(&log.shared).is_writing {
+        while log.shared.state.lock().is_writing {
             thread::yield_now();
         }
-        assert_eq!(lock(&log.shared).bytes, 0);
+        assert_eq!(log.shared.state.lock().bytes, 0);
     }
 }

@@ -1,12 +1,10 @@
 //! Distributed claims (OpenID Connect Core 1.0, 5.6.2), where a token points to its groups instead of containing them.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{collections::HashMap, sync::Arc};
 
 use apimachinery::{Map, Str, Value, config, json, meta::go_text, schema::Schema};
 use outbound::ReloadingClient;
+use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -114,7 +112,7 @@ impl DistributedClaims {
     }
 
     fn provider(&self, issuer: &Str) -> Result<Arc<Provider>, String> {
-        let mut providers = self.providers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut providers = self.providers.lock();
         if let Some(provider) = providers.get(issuer) {
             return Ok(provider.clone());
         }

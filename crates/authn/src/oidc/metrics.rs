@@ -2,10 +2,11 @@
 
 use std::{
     collections::HashMap,
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
+use parking_lot::Mutex;
 use prometheus::{GaugeVec, HistogramOpts, HistogramVec, IntGaugeVec, Opts, Registry};
 use reload::hash;
 
@@ -70,7 +71,7 @@ impl IssuerMetrics {
     }
 
     pub(super) fn keys_fetched(&self, document: &[u8]) {
-        let mut fetched_keys = self.all.fetched_keys.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut fetched_keys = self.all.fetched_keys.lock();
         let last = fetched_keys.entry(self.issuer.clone()).or_default();
         // There may be no series with these labels to remove.
         let _ = self.all.key_sets.remove_label_values(&[&self.issuer, &self.all.server, &*last]);
@@ -90,7 +91,7 @@ impl IssuerMetrics {
 
     /// Removes the series of a provider that is no longer configured.
     pub(super) fn remove(&self) {
-        let mut fetched_keys = self.all.fetched_keys.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut fetched_keys = self.all.fetched_keys.lock();
         let last = fetched_keys.remove(&self.issuer).unwrap_or_default();
         let _ = self.all.key_sets.remove_label_values(&[&self.issuer, &self.all.server, &last]);
         for result in ["success", "failure"] {

@@ -1,12 +1,13 @@
 //! Identity provider discovery (OpenID Connect Discovery 1.0), retried in the background until it succeeds.
 
 use std::{
-    sync::{Arc, Mutex, OnceLock, PoisonError},
+    sync::{Arc, OnceLock},
     time::Duration,
 };
 
 use apimachinery::{Str, config, meta::go_text};
 use outbound::ReloadingClient;
+use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -77,7 +78,7 @@ impl Provider {
         if self.keys.get().is_some() {
             return Ok(());
         }
-        let why = self.trouble.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let why = self.trouble.lock().clone();
         Err(UnhealthyIssuer { issuer: self.issuer.clone(), why })
     }
 
@@ -104,7 +105,7 @@ impl Provider {
                         error,
                         "OIDC discovery failed, retrying; check the issuer URL and its CA certificate"
                     );
-                    *self.trouble.lock().unwrap_or_else(PoisonError::into_inner) = error;
+                    *self.trouble.lock() = error;
                 }
             }
             tokio::time::sleep(backoff.step()).await;

@@ -1,10 +1,6 @@
 //! A fake identity provider that serves scripted responses on its own port.
 
-use std::{
-    collections::HashMap,
-    convert::Infallible,
-    sync::{Arc, Mutex},
-};
+use std::{collections::HashMap, convert::Infallible, sync::Arc};
 
 use apimachinery::{Value, codec::json, meta::Timestamp, object};
 use authn::{
@@ -25,9 +21,9 @@ use http::{Request, Response, header};
 use http_body_util::Full;
 use hyper::{body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
 use prometheus::Registry;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _};
-use thread_safe::lock;
 use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
 
@@ -130,8 +126,8 @@ impl FakeProvider {
                     let Ok(tls) = acceptor.accept(tcp).await else { return };
                     let service = service_fn(move |request: Request<Incoming>| {
                         let path = request.uri().path().to_owned();
-                        let answer = lock(&answers).get(&path).cloned().unwrap_or((404, None, Vec::new()));
-                        lock(&asked).push(path);
+                        let answer = answers.lock().get(&path).cloned().unwrap_or((404, None, Vec::new()));
+                        asked.lock().push(path);
                         let mut response = Response::builder().status(answer.0);
                         if let Some((name, value)) = answer.1 {
                             response = response.header(name, value);
@@ -151,7 +147,7 @@ impl FakeProvider {
     }
 
     pub(crate) fn answer(&self, path: &str, document: &Value) {
-        lock(&self.answers).insert(path.to_owned(), (200, None, json::encode(document)));
+        self.answers.lock().insert(path.to_owned(), (200, None, json::encode(document)));
     }
 
     /// Serves a discovery document for `issuer`, with keys at `/keys`.
@@ -167,7 +163,7 @@ impl FakeProvider {
     /// Returns the number of key fetches.
     #[allow(dead_code, reason = "who includes this file needs only some of it")]
     pub(crate) fn fetches(&self) -> usize {
-        lock(&self.asked).iter().filter(|path| *path == "/keys").count()
+        self.asked.lock().iter().filter(|path| *path == "/keys").count()
     }
 
     pub(crate) fn config(&self, mappings: &str) -> AuthenticationConfiguration {

@@ -3,8 +3,9 @@
 use std::ffi::OsString;
 
 use apimachinery::config::redact_urls;
+use flags::{FlagError, Parsed};
 
-use super::{FlagError, Parsed, parse};
+use super::parse;
 
 /// Its name. The systemd unit has `KUBE_APISERVER_ARGS`, and passes that on the command line.
 pub const VARIABLE: &str = "KUBE_APISERVER_TEST_FLAGS";

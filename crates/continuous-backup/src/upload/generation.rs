@@ -2,15 +2,13 @@
 
 use std::{
     io::Read,
-    sync::{
-        Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
     time::{Duration, Instant},
 };
 
 use anyhow::{Error, Result};
 use backup::{FilesDigest, Source};
+use parking_lot::{Mutex, MutexGuard};
 use prometheus::Registry;
 use storage::Store as _;
 use tokio_util::sync::CancellationToken;
@@ -83,7 +81,7 @@ impl Generation {
     }
 
     fn advanced(&self) -> MutexGuard<'_, Position> {
-        let mut position = self.position.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut position = self.position.lock();
         let step = position.step;
         position.advance(Reading::now(), self.source.store().delivered_revision().unwrap_or(0));
         if position.step != step {
@@ -104,7 +102,7 @@ impl Generation {
         let mut catalog = Catalog::read(&*self.backup.destination, &format!("v{FORMAT}"))?;
         let own = catalog.generations.entry(self.id).or_default();
         if own.parent != self.parent {
-            *self.is_linked.lock().unwrap_or_else(PoisonError::into_inner) = false;
+            *self.is_linked.lock() = false;
         }
         own.parent = self.parent;
         own.is_branch |= self.is_copy;
@@ -133,7 +131,7 @@ impl Generation {
     /// Names the parent at the destination. It must precede [`Self::note`], or the next start could name a generation
     /// that leads nowhere.
     pub(super) fn link(&self) -> Result<()> {
-        let mut is_linked = self.is_linked.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut is_linked = self.is_linked.lock();
         if !*is_linked && let Some(parent) = self.parent {
             if self.is_copy {
                 self.mark(&Name::Branch(self.id).to_string())?;
@@ -210,7 +208,7 @@ impl Generation {
 
     /// Counts a failure, and logs it unless another has just been logged.
     pub(super) fn report(&self, error: &Error) {
-        let mut logged = self.logged.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut logged = self.logged.lock();
         if logged.is_none_or(|time| time.elapsed() >= LOG_INTERVAL) {
             *logged = Some(Instant::now());
             tracing::error!(

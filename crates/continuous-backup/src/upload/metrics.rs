@@ -1,11 +1,9 @@
 //! The metrics of continuous backup.
 
-use std::{
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 use anyhow::Result;
+use parking_lot::Mutex;
 use prometheus::{IntCounter, PullingGauge, Registry};
 
 pub(super) struct Metrics {
@@ -23,7 +21,7 @@ impl Metrics {
             "apiserver_backup_lag_seconds",
             "Age of the newest state that --backup-url is known to restore, or else of the backup itself.",
             Box::new(move || {
-                let (lag, then) = *read.lock().unwrap_or_else(PoisonError::into_inner);
+                let (lag, then) = *read.lock();
                 (lag + platform::uptime().saturating_sub(then)).as_secs_f64()
             }),
         )?))?;
@@ -40,6 +38,6 @@ impl Metrics {
     }
 
     pub(super) fn set_lag(&self, lag: Duration, uptime: Duration) {
-        *self.lag.lock().unwrap_or_else(PoisonError::into_inner) = (lag, uptime);
+        *self.lag.lock() = (lag, uptime);
     }
 }

@@ -4,17 +4,14 @@ mod scale;
 mod stale;
 mod status;
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use apimachinery::{
     Str, Value,
     json::scan,
     meta::{GrRef, Meta, Timestamp, int_or_percent::IntOrPercent, selector::LabelSelector, status::Status},
 };
+use parking_lot::Mutex;
 use status::Counts;
 use storage::cache::Object;
 
@@ -86,13 +83,9 @@ fn selector_of(budget: &Object) -> LabelSelector {
 }
 
 impl Controller {
-    fn selectors(&self) -> MutexGuard<'_, Selectors> {
-        self.selectors.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn budget_changed(&self, old: Option<&Arc<Object>>, new: Option<&Arc<Object>>) {
         let Some(key) = new.or(old).map(|budget| Key::of(budget)) else { return };
-        let mut selectors = self.selectors();
+        let mut selectors = self.selectors.lock();
         match new {
             Some(budget) => {
                 selectors.entry(key.namespace.clone()).or_default().insert(key.name.clone(), selector_of(budget));
@@ -111,7 +104,7 @@ impl Controller {
 
     fn pod_changed(&self, old: Option<&Arc<Object>>, new: Option<&Arc<Object>>) {
         let namespace = new.or(old).and_then(|pod| pod.namespace()).unwrap_or_default();
-        let selectors = self.selectors();
+        let selectors = self.selectors.lock();
         let Some(budgets) = selectors.get(namespace) else { return };
         for (name, selector) in budgets {
             let selects = |pod: &&Arc<Object>| selector.matches_with(|label| pod.labels().get(label));

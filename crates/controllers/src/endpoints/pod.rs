@@ -1,10 +1,6 @@
 //! The pod fields that endpoints depend on, parsed once and cached until the pod changes.
 
-use std::{
-    collections::HashMap,
-    net::IpAddr,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{collections::HashMap, net::IpAddr, sync::Arc};
 
 use apimachinery::{
     Str, Value,
@@ -17,6 +13,7 @@ use apimachinery::{
     },
     object,
 };
+use parking_lot::Mutex;
 use registry::Lister;
 use storage::cache::Object;
 
@@ -164,13 +161,13 @@ type Known = HashMap<Str, (u64, Pod)>;
 impl Pods {
     /// Takes a service's cached pods for exclusive use by one worker, which returns them with [`Self::keep`].
     pub(super) fn take(&self, service: &Key) -> Known {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(service).unwrap_or_default()
+        self.0.lock().remove(service).unwrap_or_default()
     }
 
     /// Caches a service's pods.
     pub(super) fn keep(&self, service: &Key, known: Known) {
         if !known.is_empty() {
-            self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(service.clone(), known);
+            self.0.lock().insert(service.clone(), known);
         }
     }
 }

@@ -2,10 +2,11 @@
 
 use std::{
     collections::{HashMap, HashSet},
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
 };
 
 use apimachinery::{Str, codec::json, json::scan};
+use parking_lot::Mutex;
 use storage::cache::{Labels, Object};
 
 use super::pod;
@@ -32,7 +33,7 @@ impl Selecting {
     }
 
     fn set(&self, namespace: &str, name: &str, labels: Vec<Label>) {
-        let mut namespaces = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut namespaces = self.0.lock();
         let known = namespaces.entry(namespace.into()).or_default();
         if let Some(first) = known.services.remove(name).as_ref().and_then(|labels| labels.first()) {
             let names = known.by_first.get_mut(first);
@@ -50,7 +51,7 @@ impl Selecting {
 
     /// Returns the services whose selectors match these labels.
     fn of(&self, namespace: &str, labels: &Labels) -> HashSet<Str> {
-        let namespaces = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let namespaces = self.0.lock();
         let Some(known) = namespaces.get(namespace) else { return HashSet::new() };
         let candidates = labels.iter().filter_map(|(key, value)| known.by_first.get(&(key.into(), value.into())));
         let selects = |name: &&Str| {
@@ -111,6 +112,6 @@ mod tests {
         selecting.set("n", "a", labels(&[]));
         selecting.set("n", "b", labels(&[]));
         check(&[("app", "y")], &[]);
-        assert_eq!(selecting.0.lock().expect("nobody panicked").len(), 1, "empty namespaces are forgotten");
+        assert_eq!(selecting.0.lock().len(), 1, "empty namespaces are forgotten");
     }
 }

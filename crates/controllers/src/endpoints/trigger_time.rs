@@ -1,14 +1,12 @@
 //! Computes the trigger time of an endpoints update: the earliest service or pod change since the last sync.
 
-use std::{
-    collections::HashMap,
-    sync::{Mutex, PoisonError},
-};
+use std::collections::HashMap;
 
 use apimachinery::{
     Str,
     meta::{TimeForm, Timestamp},
 };
+use parking_lot::Mutex;
 
 use super::{pod::Pod, service::Service};
 use crate::objects::Key;
@@ -29,7 +27,7 @@ impl TriggerTimes {
         let made = service.made_at();
         let since = pods.iter().filter_map(|pod| Some((pod.name().clone(), pod.ready_since()?)));
         let now = Seen { service: made, pods: since.collect() };
-        let before = self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(key);
+        let before = self.0.lock().remove(key);
         let time = match &before {
             None => made,
             Some(before) => {
@@ -40,12 +38,12 @@ impl TriggerTimes {
                 pods.chain(made.filter(|made| before.service.is_none_or(|seen| *made > seen))).min()
             }
         };
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(key.clone(), now);
+        self.0.lock().insert(key.clone(), now);
         time
     }
 
     pub(super) fn forget(&self, key: &Key) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(key);
+        self.0.lock().remove(key);
     }
 }
 

@@ -4,7 +4,7 @@ mod barrier;
 
 use std::{
     collections::{BTreeMap, HashMap},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::Duration,
 };
 
@@ -15,6 +15,7 @@ use apimachinery::{
     request::Verb,
 };
 use generic_server::table::Lookup;
+use parking_lot::{Mutex, MutexGuard};
 use registry::Lister;
 use storage::cache::{CacheEntry, EventType, Everything, Followed, Object, ReadAt, Scope, Snapshot, WatchEvent};
 use tokio::{sync::Notify, task::JoinSet, time::sleep};
@@ -106,11 +107,11 @@ impl Monitors {
 
     /// Locks the graph. Hold the guard only briefly.
     pub(super) fn graph(&self) -> MutexGuard<'_, Graph<Source>> {
-        self.graph.lock().unwrap_or_else(PoisonError::into_inner)
+        self.graph.lock()
     }
 
     fn running(&self) -> MutexGuard<'_, HashMap<GroupResource, Arc<Monitor>>> {
-        self.running.lock().unwrap_or_else(PoisonError::into_inner)
+        self.running.lock()
     }
 
     fn is_running(&self, monitor: &Monitor) -> bool {

@@ -1,12 +1,7 @@
 //! Checks an object's owners for existence against live state. Not even absence is cached, because restoring the store
 //! may bring an owner back.
 
-use std::{
-    collections::HashMap,
-    hash::BuildHasher,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{collections::HashMap, hash::BuildHasher, sync::Arc, time::Duration};
 
 use apimachinery::{
     Str,
@@ -14,6 +9,7 @@ use apimachinery::{
     meta::{GrRef, GvrRef, status::Status},
 };
 use generic_server::{pipeline::client::segment, table::Lookup};
+use parking_lot::Mutex;
 use registry::Lister;
 use storage::cache::{CacheEntry, ReadAt};
 use tokio::time::Instant;
@@ -204,7 +200,7 @@ impl Owners {
 
     fn is_elsewhere(&self, kind: &StoredKind, reference: &Reference) -> bool {
         let now = Instant::now();
-        let mut searched = self.searched.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut searched = self.searched.lock();
         let key = searched.hasher().hash_one(&reference.uid);
         if let Some((_, found)) = searched.get(&key).filter(|(at, _)| now - *at < SEARCH_INTERVAL) {
             return *found;

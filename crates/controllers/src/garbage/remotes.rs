@@ -5,7 +5,7 @@
 
 use std::{
     collections::{HashMap, HashSet},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::Duration,
 };
 
@@ -16,6 +16,7 @@ use apimachinery::{
     request::Verb,
 };
 use futures_util::{StreamExt, stream};
+use parking_lot::Mutex;
 use registry::{Derived, Lister};
 use storage::cache::{Everything, Followed, Follower, Scope, Snapshot};
 use tokio::{
@@ -100,21 +101,16 @@ impl Remotes {
         Remotes { client, kinds, monitors, running: Mutex::default(), others: Mutex::default() }
     }
 
-    fn others(&self) -> MutexGuard<'_, Others> {
-        self.others.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn running(&self) -> MutexGuard<'_, HashMap<GroupResource, Running>> {
-        self.running.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Returns whether a monitor or a follower would report an owner's deletion.
     pub(super) fn is_watched(&self, owner: &Reference) -> bool {
         if let Some(kind) = self.kinds.list().find(&owner.api_version, &owner.kind) {
             return is_monitored(kind);
         }
         let group = owner.api_version.split_once('/').map_or("", |(group, _)| group);
-        self.running().values().any(|follower| follower.resource.group == group && follower.resource.kind == owner.kind)
+        self.running
+            .lock()
+            .values()
+            .any(|follower| follower.resource.group == group && follower.resource.kind == owner.kind)
     }
 
     fn services(&self) -> Option<Arc<StoredKind>> {
@@ -125,7 +121,7 @@ impl Remotes {
     async fn has_others(&self) -> Result<bool, Status> {
         let Some(services) = self.services() else { return Ok(false) };
         let snapshot = services.lister.current().await?;
-        let mut others = self.others();
+        let mut others = self.others.lock();
         others.update(&services.lister, &snapshot);
         Ok(others.0.keys().next().is_some())
     }
@@ -138,7 +134,7 @@ impl Remotes {
         let mut backoff = supervisor::Backoff::new(BACKOFF, POLL_INTERVAL);
         loop {
             let others = self.has_others().await.unwrap_or(true);
-            if others || !self.running().is_empty() {
+            if others || !self.running.lock().is_empty() {
                 self.adapt(&mut tasks).await;
             }
             tokio::select! {
@@ -171,7 +167,7 @@ impl Remotes {
                 return tracing::debug!(error = status.message, "garbage collector failed to discover aggregated APIs");
             }
         };
-        let mut running = self.running();
+        let mut running = self.running.lock();
         let is_down = |resource: &Resource| found.stale.iter().any(|(version, _)| *version == resource.api_version());
         let mut old: HashMap<GroupResource, Known> = HashMap::new();
         running.retain(|name, follower| {
@@ -306,7 +302,8 @@ impl Remotes {
     }
 
     async fn catch_up_with(&self, resource: Resource) {
-        let known = self.running().get(&resource.name()).map(|follower| follower.known.clone()).unwrap_or_default();
+        let known =
+            self.running.lock().get(&resource.name()).map(|follower| follower.known.clone()).unwrap_or_default();
         // Its follower logs the failure.
         let _ = timeout(TIMEOUT, self.list(&Arc::new(resource), &known)).await;
     }

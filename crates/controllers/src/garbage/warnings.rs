@@ -3,13 +3,10 @@
 //! Upstream lacks most of these events. Their readers may not be allowed to read what the collector does, so they quote no
 //! error, and name no dependent outside their namespace.
 
-use std::{
-    collections::HashSet,
-    hash::BuildHasher as _,
-    sync::{Mutex, PoisonError},
-};
+use std::{collections::HashSet, hash::BuildHasher as _};
 
 use apimachinery::Str;
+use parking_lot::Mutex;
 
 use super::{facts::Reference, graph::Place, source::Source};
 use crate::events::{About, Events};
@@ -39,7 +36,7 @@ impl Warnings {
     /// Logs an error unless that is done, and returns an event's message that refers to the log in its place.
     pub(super) fn log_error(&self, place: &Place<Source>, summary: &str, error: &str) -> String {
         let (kind, namespace, name) = (place.kind.kind(), place.namespace.as_str(), place.name.as_str());
-        let mut logged = self.logged.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut logged = self.logged.lock();
         if logged.len() >= REMEMBERED {
             logged.clear();
         }
@@ -65,7 +62,7 @@ impl Warnings {
     /// Emits a warning only once per object and reason.
     pub(super) async fn once(&self, place: &Place<Source>, uid: &str, reason: &'static str, message: &str) {
         let is_new = {
-            let mut once = self.once.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut once = self.once.lock();
             once.len() < REMEMBERED && once.insert((uid.into(), reason))
         };
         if is_new {
@@ -75,7 +72,7 @@ impl Warnings {
 
     /// Forgets a deleted object, so that warnings are emitted again if it reappears.
     pub(super) fn forget(&self, uid: &str) {
-        let mut once = self.once.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut once = self.once.lock();
         if !once.is_empty() {
             once.retain(|(known, _)| known != uid);
         }

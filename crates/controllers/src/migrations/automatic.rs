@@ -14,7 +14,7 @@ mod redact;
 use std::{
     collections::{HashMap, HashSet},
     pin::pin,
-    sync::{Arc, Mutex},
+    sync::Arc,
     time::Duration,
 };
 
@@ -29,8 +29,8 @@ use apimachinery::{
 use auth::User;
 use futures_util::future::join_all;
 use generic_server::{offload, pipeline::client::segment, table::Lookup};
+use parking_lot::Mutex;
 use storage::cache::Object;
-use thread_safe::lock;
 use tokio::{
     sync::Semaphore,
     time::{Instant, timeout},
@@ -149,13 +149,13 @@ async fn sync(migrator: &Migrator, name: &Str) -> Result<Outcome, Status> {
     // A decoded CRD is large, and most need no migration.
     let turn = turns.acquire().await;
     let Some(object) = shared.definitions.find("", name).await? else {
-        lock(late_writes).remove(name);
+        late_writes.lock().remove(name);
         return Ok(Outcome::Done);
     };
     let definition = offload::once(object.json_len(), || shared.definitions.decode(&object.json()))?;
     let Some(storage) = definition::storage_version(&definition).map(Str::from) else { return Ok(Outcome::Done) };
     let (late, versions_without_webhook) = {
-        let mut all = lock(late_writes);
+        let mut all = late_writes.lock();
         let own = all.entry(name.clone()).or_default();
         (own.take(), own.versions_without_webhook(&definition))
     };
@@ -175,7 +175,7 @@ async fn sync(migrator: &Migrator, name: &Str) -> Result<Outcome, Status> {
     }
     if migration.condition().is_some()
         && let Some(kind) = migration.kind().await?
-        && let Some(own) = lock(late_writes).get_mut(name)
+        && let Some(own) = late_writes.lock().get_mut(name)
     {
         let (queue, name) = (queue.clone(), name.clone());
         own.watch(kind.lister.clone(), move || queue.add(name));

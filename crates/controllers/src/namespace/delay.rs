@@ -4,13 +4,10 @@
 //! gone. It relies on the five seconds that upstream waits. Differs: the wait starts again while the content shrinks,
 //! so that long manifests work too, and it ends when nothing that a manifest could name is left.
 
-use std::{
-    collections::HashMap,
-    sync::{Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::HashMap, time::Duration};
 
 use apimachinery::{Str, json::scan};
+use parking_lot::Mutex;
 use storage::cache::CacheEntry;
 use tokio::time::Instant;
 
@@ -49,13 +46,13 @@ impl Delays {
 
     /// Returns whether a namespace's delay has already ended.
     pub(super) fn is_over(&self, name: &str, uid: &str) -> bool {
-        self.lock().get(name).is_some_and(|delay| delay.is_over && delay.uid == uid)
+        self.by_name.lock().get(name).is_some_and(|delay| delay.is_over && delay.uid == uid)
     }
 
     /// Records how many objects a namespace has, and returns whether that ends its delay.
     pub(super) fn observe(&self, (name, uid): (&Str, &str), count: usize, now: Instant) -> bool {
         let new = || Delay { uid: uid.into(), began: now, lowest: (count, now), is_over: false, remote: None };
-        let mut by_name = self.lock();
+        let mut by_name = self.by_name.lock();
         let delay = by_name.entry(name.clone()).or_insert_with(new);
         if delay.uid != uid {
             *delay = new();
@@ -70,24 +67,20 @@ impl Delays {
 
     /// Returns the number of a namespace's objects on other servers, if they were counted recently.
     pub(super) fn recent_remote(&self, name: &str, uid: &str, now: Instant) -> Option<usize> {
-        let (count, at) = self.lock().get(name).filter(|delay| delay.uid == uid)?.remote?;
+        let (count, at) = self.by_name.lock().get(name).filter(|delay| delay.uid == uid)?.remote?;
         (now - at < REMOTE_POLL).then_some(count)
     }
 
     /// Records that count for a namespace that has been observed.
     pub(super) fn note_remote(&self, name: &str, count: usize, now: Instant) {
-        if let Some(delay) = self.lock().get_mut(name) {
+        if let Some(delay) = self.by_name.lock().get_mut(name) {
             delay.remote = Some((count, now));
         }
     }
 
     /// Drops the delay of a namespace that is no longer terminating.
     pub(super) fn forget(&self, name: &str) {
-        self.lock().remove(name);
-    }
-
-    fn lock(&self) -> MutexGuard<'_, HashMap<Str, Delay>> {
-        self.by_name.lock().unwrap_or_else(PoisonError::into_inner)
+        self.by_name.lock().remove(name);
     }
 }
 

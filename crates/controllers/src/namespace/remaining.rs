@@ -1,11 +1,9 @@
 //! Wakes the controller when a namespace's remaining objects are gone.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{collections::HashMap, sync::Arc};
 
 use apimachinery::Str;
+use parking_lot::Mutex;
 use storage::cache::{Everything, Scope};
 use tokio::task::JoinSet;
 
@@ -24,7 +22,7 @@ impl Watchers {
 
     /// Stops a namespace's watches.
     pub(super) fn forget(&self, namespace: &str) {
-        self.running.lock().unwrap_or_else(PoisonError::into_inner).remove(namespace);
+        self.running.lock().remove(namespace);
     }
 
     /// Requeues the namespace when any of these kinds has no objects left.
@@ -33,7 +31,7 @@ impl Watchers {
         for kind in kinds {
             watches.spawn(wait(kind.clone(), namespace.clone(), self.queue.clone()));
         }
-        self.running.lock().unwrap_or_else(PoisonError::into_inner).insert(namespace.clone(), watches);
+        self.running.lock().insert(namespace.clone(), watches);
     }
 }
 

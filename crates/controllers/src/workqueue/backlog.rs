@@ -2,10 +2,11 @@
 
 use std::{
     collections::HashMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    sync::{Arc, Weak},
     time::Duration,
 };
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 /// A queue, whatever its keys are.
@@ -26,6 +27,6 @@ impl Backlog {
     }
 
     pub(super) fn queues(&self) -> MutexGuard<'_, HashMap<&'static str, Weak<dyn Unfinished>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

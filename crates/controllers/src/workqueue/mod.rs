@@ -10,7 +10,7 @@ use std::{
     future::Future,
     hash::Hash,
     pin::Pin,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    sync::{Arc, Weak},
     time::Duration,
 };
 
@@ -19,6 +19,7 @@ pub use backlog::Backlog;
 use backlog::Unfinished;
 pub use metrics::Metrics;
 use metrics::OfQueue;
+use parking_lot::{Mutex, MutexGuard};
 pub use state::Backoff;
 use state::State;
 use tokio::{
@@ -70,7 +71,7 @@ impl<K: Key> Unfinished for Inner<K> {
 
 impl<K: Key> Inner<K> {
     fn lock(&self) -> MutexGuard<'_, State<K>> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

@@ -2,11 +2,12 @@
 
 use std::{
     collections::VecDeque,
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use storage::{Error, Event as StoreEvent, Revision, Sink, Store as _, Watch};
 use tokio::{
     runtime::Handle,
@@ -41,7 +42,7 @@ pub(super) struct Feed(Mutex<VecDeque<StoreEvent>>);
 
 impl Sink for Feed {
     fn apply(&self, events: &[StoreEvent]) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).extend(events.iter().cloned());
+        self.0.lock().extend(events.iter().cloned());
     }
 
     fn progress(&self, _revision: Revision) {}
@@ -51,7 +52,7 @@ impl Sink for Feed {
 
 impl Feed {
     fn take(&self) -> VecDeque<StoreEvent> {
-        std::mem::take(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut *self.0.lock())
     }
 }
 
@@ -273,11 +274,11 @@ impl Applier {
 
     fn set_alarm(&mut self, alarm: i32, raise: bool) -> Result<(), Refusal> {
         let alarms = &self.shared.alarms;
-        if alarms.read().unwrap_or_else(PoisonError::into_inner).contains(&alarm) == raise {
+        if alarms.read().contains(&alarm) == raise {
             return Ok(());
         }
         self.write(meta_key(&alarm_name(alarm)), raise.then(Bytes::new))?;
-        let mut alarms = self.shared.alarms.write().unwrap_or_else(PoisonError::into_inner);
+        let mut alarms = self.shared.alarms.write();
         if raise {
             alarms.insert(alarm);
         } else {
@@ -289,7 +290,7 @@ impl Applier {
     /// Returns whether puts must be rejected. Reaching the quota raises an alarm that stays until cleared.
     fn is_full(&mut self) -> bool {
         let alarm = AlarmType::Nospace as i32;
-        if self.shared.alarms.read().unwrap_or_else(PoisonError::into_inner).contains(&alarm) {
+        if self.shared.alarms.read().contains(&alarm) {
             return true;
         }
         let quota = self.shared.limits.quota;

@@ -9,15 +9,11 @@ mod load;
 mod replay;
 mod snapshot;
 
-use std::{
-    collections::BTreeSet,
-    path::Path,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock},
-    time::Instant,
-};
+use std::{collections::BTreeSet, path::Path, sync::Arc, time::Instant};
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard, RwLock};
 use storage::{
     Store as _,
     embedded::{Embedded, EmbeddedOptions},
@@ -85,7 +81,7 @@ struct Shared {
 
 impl Shared {
     fn leases(&self) -> MutexGuard<'_, Leases> {
-        self.leases.lock().unwrap_or_else(PoisonError::into_inner)
+        self.leases.lock()
     }
 
     fn read(&self, positions: &[u64]) -> Result<Vec<Option<Bytes>>, Refusal> {
@@ -244,7 +240,7 @@ impl Database {
 
     /// Returns the active alarm types.
     pub(crate) fn alarms(&self) -> Vec<i32> {
-        self.shared.alarms.read().unwrap_or_else(PoisonError::into_inner).iter().copied().collect()
+        self.shared.alarms.read().iter().copied().collect()
     }
 
     /// Builds a response header at the current revision.

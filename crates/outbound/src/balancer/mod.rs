@@ -3,14 +3,10 @@
 pub(crate) mod report;
 mod rules;
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, MutexGuard},
-    time::Duration,
-};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use http::uri::Authority;
-use thread_safe::lock;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 pub(crate) use self::rules::{Outcome, SUSPICIOUS_WAIT};
@@ -79,7 +75,7 @@ impl Balancer {
     /// There is no address to dial.
     pub fn pick_several(&self, count: usize) -> Result<Vec<Authority>, String> {
         let mut picked = vec![self.pick()?];
-        let mut state = self.state();
+        let mut state = self.state.lock();
         while picked.len() < count
             && let Some(next) = state.pick(&picked)
         {
@@ -90,7 +86,7 @@ impl Balancer {
 
     /// Notes that an address works.
     pub fn restore(&self, address: &Authority) {
-        if let Some(endpoint) = self.state().find(address) {
+        if let Some(endpoint) = self.state.lock().find(address) {
             endpoint.health.restore();
             endpoint.report.returned();
         }
@@ -98,7 +94,7 @@ impl Balancer {
 
     /// Notes that an address has failed.
     pub fn avoid(&self, address: &Authority) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if state.endpoints.len() > 1
             && let Some(endpoint) = state.find(address)
         {
@@ -109,7 +105,7 @@ impl Balancer {
 
     /// Notes a request to an address, unless that has left the Service or is its only one.
     pub(crate) fn begin(&self, address: &Authority, timeout: Duration) -> Option<Pending> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if state.endpoints.len() == 1 {
             return None;
         }
@@ -125,7 +121,7 @@ impl Balancer {
     }
 
     pub(crate) fn pick_except(&self, excluded: &[Authority]) -> Result<Authority, String> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let serials = self.source.serials();
         if serials.is_empty() || serials != state.serials {
             state.set(&self.service, self.source.addresses()?.into_iter().map(authority).collect::<Result<_, _>>()?);
@@ -136,11 +132,7 @@ impl Balancer {
 
     /// Returns the number of addresses at the last pick.
     pub(crate) fn len(&self) -> usize {
-        self.state().endpoints.len()
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        lock(&self.state)
+        self.state.lock().endpoints.len()
     }
 }
 
@@ -196,7 +188,7 @@ impl Drop for Pending {
         let now = Instant::now();
         let dropped = if now - self.begun >= SUSPICIOUS_WAIT { Outcome::Unanswered } else { Outcome::Inconclusive };
         let outcome = self.outcome.unwrap_or(dropped);
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         let Some(endpoint) = state.endpoints.iter_mut().find(|endpoint| endpoint.id == self.endpoint) else { return };
         endpoint.health.end(outcome, self.begun.into_std(), self.timeout, now.into_std());
         if !endpoint.health.is_ejected() {

@@ -1,16 +1,12 @@
 //! Tells the operator which endpoints are avoided, in the log and in a gauge.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use histograms::owned::OwnedSeries;
 use http::uri::Authority;
+use parking_lot::Mutex;
 use prometheus::{IntGaugeVec, Opts, Registry};
 use server_local::ServerLocal;
-use thread_safe::lock;
 use tokio::time::Instant;
 
 /// The least time between warnings about an endpoint that keeps failing and returning.
@@ -35,7 +31,7 @@ static AVOIDED: ServerLocal<Arc<Avoided>> = ServerLocal::new(|| {
 pub(crate) fn register(registry: &Registry) {
     let avoided = Arc::clone(&AVOIDED.get());
     let series = OwnedSeries::new(vec![Box::new(avoided.gauge.clone())], move |sweep| {
-        let mut failed_at = lock(&avoided.failed_at);
+        let mut failed_at = avoided.failed_at.lock();
         failed_at.retain(|_, at| at.elapsed() < SERIES_LIFETIME);
         sweep.retain(LABELS, |values| failed_at.contains_key(&values.map(str::to_owned)));
     });
@@ -65,7 +61,7 @@ impl Report {
             self.logged_at = Some(Instant::now());
         }
         let avoided = AVOIDED.get();
-        let mut failed_at = lock(&avoided.failed_at);
+        let mut failed_at = avoided.failed_at.lock();
         failed_at.insert(self.labels.clone(), Instant::now());
         avoided.gauge.with_label_values(&[service.as_str(), endpoint]).set(1);
         self.has_series = true;
@@ -82,7 +78,7 @@ impl Report {
     fn remove_series(&mut self) {
         if std::mem::take(&mut self.has_series) {
             let avoided = AVOIDED.get();
-            let mut failed_at = lock(&avoided.failed_at);
+            let mut failed_at = avoided.failed_at.lock();
             failed_at.remove(&self.labels);
             // It may have expired.
             let _ = avoided.gauge.remove_label_values(&self.labels.each_ref().map(String::as_str));

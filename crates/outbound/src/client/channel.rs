@@ -4,7 +4,7 @@
 
 use std::{
     io,
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     task::{Context, Poll},
     time::Duration,
 };
@@ -19,6 +19,7 @@ use hyper_util::{
     rt::{TokioExecutor, TokioIo, TokioTimer},
 };
 use net::Stream;
+use parking_lot::Mutex;
 use tokio::{sync::OnceCell, time::Instant};
 use tower::Service;
 
@@ -86,7 +87,7 @@ impl Channel {
     }
 
     fn opening(&self, connector: &Connector, environment: &Environment, uri: &Uri) -> Shared<Opening> {
-        let mut current = self.opening.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.opening.lock();
         if let Some(opening) = current.as_ref().and_then(WeakShared::upgrade) {
             return opening;
         }
@@ -189,7 +190,7 @@ impl Service<Uri> for Dialed {
 
     fn call(&mut self, uri: Uri) -> Self::Future {
         let (first, next) = &*self.0;
-        if let Some(first) = first.lock().unwrap_or_else(PoisonError::into_inner).take() {
+        if let Some(first) = first.lock().take() {
             return Box::pin(ready(Ok(TokioIo::new(first))));
         }
         match next {

@@ -14,7 +14,6 @@ use hyper_util::{
     server::conn::auto,
 };
 use net::Stream;
-use thread_safe::lock;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, copy_bidirectional},
     time::{Instant, sleep, timeout},
@@ -114,7 +113,7 @@ async fn server_may_send_far_ahead() {
 
 #[tokio::test(start_paused = true)]
 async fn headers_and_body_leave_together() {
-    let sent = Arc::<std::sync::Mutex<Vec<u8>>>::default();
+    let sent = Arc::<parking_lot::Mutex<Vec<u8>>>::default();
     let recorded = sent.clone();
     let (client, _) = client_of(move |mut stream, _, _| {
         let (recorded, (mut near, far)) = (recorded.clone(), tokio::io::duplex(1 << 16));
@@ -124,7 +123,7 @@ async fn headers_and_body_leave_together() {
             loop {
                 tokio::select! {
                     Ok(size @ 1..) = stream.read(&mut up) => {
-                        lock(&recorded).extend(&up[..size]);
+                        recorded.lock().extend(&up[..size]);
                         near.write_all(&up[..size]).await.expect("the server reads");
                     }
                     Ok(size @ 1..) = near.read(&mut down) => stream.write_all(&down[..size]).await.expect("it reads"),
@@ -135,10 +134,10 @@ async fn headers_and_body_leave_together() {
     });
     assert!(succeeds(&client).await);
     sleep(SECOND).await;
-    lock(&sent).clear();
+    sent.lock().clear();
     let request = Request::post("https://server/").body(full(vec![0; 5000])).expect("a request");
     client.send(request).await.expect("a response");
-    let first_tls_record = lock(&sent)[3..5].try_into().map(u16::from_be_bytes).expect("a length");
+    let first_tls_record = sent.lock()[3..5].try_into().map(u16::from_be_bytes).expect("a length");
     assert!(first_tls_record > 5000, "{first_tls_record} bytes");
 }
 

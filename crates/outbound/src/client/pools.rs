@@ -1,15 +1,12 @@
 //! The connection pools of one client.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use http::{Method, Request, Response, StatusCode, Uri, Version, header, uri::Authority};
 use http_body::Body as _;
 use hyper_util::client::legacy::{Client, ResponseFuture};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::{
@@ -138,7 +135,7 @@ impl Pools {
 
     /// Returns the first channel with a free stream, and its streams with that one.
     fn lease(&self, server: &Authority) -> (Arc<Channel>, usize) {
-        let (mut all, now) = (self.channels(), Instant::now());
+        let (mut all, now) = (self.channels.lock(), Instant::now());
         let is_usable = |(channel, used): &(Arc<Channel>, Instant)| !channel.state.is_closed() && now - *used < IDLE;
         if now - all.swept >= IDLE {
             all.by_server.retain(|_, channels| channels.iter().any(is_usable));
@@ -160,12 +157,8 @@ impl Pools {
 
     /// Gives later requests to a server new connections. Those in progress finish on the old ones.
     pub(super) fn reconnect(&self, server: &Authority) {
-        self.channels().by_server.remove(server);
+        self.channels.lock().by_server.remove(server);
         self.connector.spares.close(server);
-    }
-
-    fn channels(&self) -> MutexGuard<'_, Channels> {
-        self.channels.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -189,7 +182,7 @@ mod tests {
         let [busy, other] = ["busy", "other"].map(Authority::from_static);
         let count_after_request = || {
             pools.lease(&busy);
-            pools.channels().by_server.values().map(Vec::len).sum::<usize>()
+            pools.channels.lock().by_server.values().map(Vec::len).sum::<usize>()
         };
         pools.lease(&other);
         drop((0..4 * ASSUMED_STREAMS).map(|_| pools.lease(&busy)).collect::<Vec<_>>());

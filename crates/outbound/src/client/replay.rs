@@ -2,14 +2,14 @@
 
 use std::{
     pin::Pin,
-    sync::{Arc, Mutex},
+    sync::Arc,
     task::{Context, Poll, Waker, ready},
 };
 
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::BodyExt as _;
-use thread_safe::lock;
+use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::body::{BoxError, OutboundBody, full};
@@ -76,7 +76,7 @@ impl Replay {
             Replay::Whole(bytes) => return Some(full(bytes.clone())),
             Replay::Streamed(shared) => shared,
         };
-        let mut recording = lock(shared);
+        let mut recording = shared.lock();
         recording.end_attempt();
         let start = Bytes::copy_from_slice(&recording.kept.as_ref()?.bytes);
         let left = recording.size.exact();
@@ -86,7 +86,7 @@ impl Replay {
     /// Gives up the copy of a streamed body, which can then not be sent again.
     pub(super) fn free_budget(&self) {
         if let Replay::Streamed(shared) = self {
-            lock(shared).kept = None;
+            shared.lock().kept = None;
         }
     }
 
@@ -103,7 +103,7 @@ impl Drop for Replay {
     /// A server that has answered may never read the rest, while the client waits to send it before it reads the answer.
     fn drop(&mut self) {
         if let Replay::Streamed(shared) = self {
-            let mut recording = lock(shared);
+            let mut recording = shared.lock();
             recording.end_attempt();
             (recording.rest, recording.kept) = (full(""), None);
         }
@@ -120,7 +120,7 @@ struct Attempt {
 
 impl Attempt {
     fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
-        let mut recording = lock(&self.recording);
+        let mut recording = self.recording.lock();
         if recording.attempt != self.number {
             return Poll::Ready(Some(Err("the request is over".into())));
         }
@@ -151,7 +151,7 @@ impl Body for Attempt {
     }
 
     fn is_end_stream(&self) -> bool {
-        let recording = lock(&self.recording);
+        let recording = self.recording.lock();
         recording.attempt == self.number && self.start.is_empty() && recording.rest.is_end_stream()
     }
 

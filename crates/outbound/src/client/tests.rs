@@ -1,10 +1,7 @@
 //! Tests clients against in-process servers and proxies.
 
 use std::{
-    sync::{
-        Mutex,
-        atomic::{AtomicUsize, Ordering::SeqCst},
-    },
+    sync::atomic::{AtomicUsize, Ordering::SeqCst},
     time::Duration,
 };
 
@@ -16,6 +13,7 @@ use hyper_util::{
     server::conn::auto,
 };
 use net::Stream;
+use parking_lot::Mutex;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _, copy_bidirectional},
     net::{TcpListener, TcpStream},
@@ -93,7 +91,7 @@ async fn proxy(tls: Option<TlsAcceptor>, reply: &'static str, target: String) ->
             while !head.ends_with("\r\n\r\n") {
                 head.push(char::from(stream.read_u8().await.expect("a head")));
             }
-            seen.lock().expect("not poisoned").push(head);
+            seen.lock().push(head);
             stream.write_all(reply.as_bytes()).await.expect("it is taken");
             stream.flush().await.expect("it is taken");
             let _ = copy_bidirectional(&mut stream, &mut TcpStream::connect(target).await.expect("a server")).await;
@@ -192,7 +190,7 @@ async fn https_is_tunneled() {
         assert_eq!(client.send(get("https://server.test/")).await.expect("a response").version(), Version::HTTP_2);
         let head = "CONNECT server.test:443 HTTP/1.1\r\nHost: server.test:443\r\nUser-Agent: Go-http-client/1.1\r\n\
                     Proxy-Authorization: Basic YW5uOndvcmQ=\r\n\r\n";
-        assert_eq!(*heads.lock().expect("not poisoned"), [head]);
+        assert_eq!(*heads.lock(), [head]);
     }
 }
 
@@ -201,7 +199,7 @@ async fn plain_http_is_forwarded() {
     let (address, heads) = proxy(None, "HTTP/1.1 204 No Content\r\n\r\n", server().await.0).await;
     let client = client_with(&[("http_proxy", &format!("ann:word@{address}"))]);
     assert_eq!(client.send(get("http://server.test/a")).await.expect("a response").status(), 204);
-    let head = heads.lock().expect("not poisoned").concat();
+    let head = heads.lock().concat();
     assert!(head.starts_with("GET http://server.test/a HTTP/1.1\r\n"), "{head}");
     assert!(head.contains("proxy-authorization: Basic YW5uOndvcmQ=\r\n"), "{head}");
 }

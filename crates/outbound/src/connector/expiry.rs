@@ -8,7 +8,7 @@ use std::{
     collections::{BTreeMap, HashMap},
     hash::{DefaultHasher, Hash, Hasher},
     io,
-    sync::{Arc, Mutex, OnceLock, Weak},
+    sync::{Arc, OnceLock, Weak},
     time::Duration,
 };
 
@@ -16,6 +16,7 @@ use apimachinery::meta::Timestamp;
 use futures_util::future::join_all;
 use histograms::families::{describe, family, labels, number};
 use http::Uri;
+use parking_lot::Mutex;
 use prometheus::{
     Registry,
     core::{Collector, Desc},
@@ -23,7 +24,6 @@ use prometheus::{
 };
 use rustls::{ClientConnection, HandshakeKind, pki_types::ServerName};
 use server_local::ServerLocal;
-use thread_safe::lock;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     sync::Notify,
@@ -121,7 +121,7 @@ impl ExpiryTracker {
         let Some(key) = key(host, name, trust) else { return Ok(None) };
         let verifier = verifier(trust, &x509::provider())?;
         let trackers = TRACKERS.get();
-        let mut trackers = lock(&trackers);
+        let mut trackers = trackers.lock();
         if let Some(tracker) = trackers.get(&key).and_then(Weak::upgrade) {
             return Ok(Some(tracker));
         }
@@ -140,16 +140,16 @@ impl ExpiryTracker {
 
     /// Returns a host's tracker if another client has one.
     pub(crate) fn find(host: &str, name: Option<&str>, trust: Trust<'_>) -> Option<Arc<Self>> {
-        lock(&TRACKERS.get()).get(&key(host, name, trust)?)?.upgrade()
+        TRACKERS.get().lock().get(&key(host, name, trust)?)?.upgrade()
     }
 
     /// Records the handshake of a call.
     pub(crate) fn record(&self, connector: &Connector, uri: &Uri, name: &ServerName<'_>, tls: &ClientConnection) {
         let (host, port) = host_and_port(uri);
         let Some(uri) = origin(host, port) else { return };
-        let known: Vec<Chain> = lock(&self.state.addresses).values().flat_map(|it| &it.chains).copied().collect();
+        let known: Vec<Chain> = self.state.addresses.lock().values().flat_map(|it| &it.chains).copied().collect();
         let chain = self.state.chain(name, tls, &known);
-        let mut addresses = lock(&self.state.addresses);
+        let mut addresses = self.state.addresses.lock();
         let mut chains = addresses.remove(&uri).map(|address| address.chains).unwrap_or_default();
         if let Some(chain) = chain.filter(|chain| !chains.contains(chain) && chains.len() < MAX_SAMPLES) {
             chains.push(chain);
@@ -167,7 +167,7 @@ impl ExpiryTracker {
         addresses.insert(uri, Address::new(connector.clone(), chains));
         drop(addresses);
         if let Some(lookup) = &self.state.service {
-            *lock(&self.state.to_endpoints) = (host != lookup.server_name).then_some(connector);
+            *self.state.to_endpoints.lock() = (host != lookup.server_name).then_some(connector);
         }
         self.task.get_or_init(|| {
             let state = self.state.clone();
@@ -196,21 +196,21 @@ impl Address {
 
 impl State {
     fn most_urgent(&self) -> Option<Chain> {
-        let addresses = lock(&self.addresses);
+        let addresses = self.addresses.lock();
         addresses.values().filter(|it| !it.is_failing).flat_map(|it| &it.chains).copied().min_by_key(Chain::warns_at)
     }
 
     /// Replaces the addresses with the Service's endpoints. A new one inherits the chain that is due until it presents a
     /// trusted one, so that a rollout alone ends no warning. Without a Service, forgets those that have long been silent.
     fn update_addresses(&self, due: Option<Chain>) {
-        let connector = lock(&self.to_endpoints).clone();
+        let connector = self.to_endpoints.lock().clone();
         let Some((lookup, connector)) = self.service.as_ref().zip(connector) else {
-            lock(&self.addresses).retain(|_, it| !it.is_failing || it.answered_at.elapsed() < 2 * INTERVAL);
+            self.addresses.lock().retain(|_, it| !it.is_failing || it.answered_at.elapsed() < 2 * INTERVAL);
             return;
         };
         let Some(endpoints) = lookup.services.endpoints(&lookup.service) else { return };
         let current: Vec<Uri> = endpoints.iter().filter_map(|(host, port)| origin(host, *port)).collect();
-        let mut addresses = lock(&self.addresses);
+        let mut addresses = self.addresses.lock();
         addresses.retain(|uri, _| current.contains(uri));
         for uri in current {
             if addresses.len() < MAX_ADDRESSES {
@@ -246,7 +246,7 @@ impl State {
                 all_checked_at = Instant::now();
             }
             let mut checks = Vec::new();
-            for (uri, address) in lock(&self.addresses).iter().filter(|(_, it)| checks_all || it.is_due()) {
+            for (uri, address) in self.addresses.lock().iter().filter(|(_, it)| checks_all || it.is_due()) {
                 checks.push(self.check(uri.clone(), address.connector.clone(), address.chains.clone()));
             }
             join_all(checks).await;
@@ -270,7 +270,7 @@ impl State {
                 found.extend(&known);
             }
         }
-        let mut addresses = lock(&self.addresses);
+        let mut addresses = self.addresses.lock();
         let Some(address) = addresses.get_mut(&uri) else { return };
         address.is_failing = found.is_empty();
         if !address.is_failing {
@@ -358,7 +358,7 @@ impl Collector for Gauges {
 
     fn collect(&self) -> Vec<MetricFamily> {
         let mut by_host: BTreeMap<String, Chain> = BTreeMap::new();
-        for ((host, _), tracker) in lock(&self.trackers).iter() {
+        for ((host, _), tracker) in self.trackers.lock().iter() {
             if let Some(chain) = tracker.upgrade().and_then(|tracker| tracker.state.most_urgent()) {
                 let kept = by_host.entry(host.clone()).or_insert(chain);
                 *kept = std::cmp::min_by_key(*kept, chain, Chain::warns_at);

@@ -2,9 +2,10 @@
 
 use std::io;
 
+use net::Stream;
 use tokio::time::timeout;
 
-use super::{Stream, failed};
+use super::failed;
 use crate::forward_proxy::connect::{Reply, request};
 
 /// The proxy timeout.

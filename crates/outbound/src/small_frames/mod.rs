@@ -10,13 +10,13 @@ mod merger;
 use std::{
     io,
     pin::Pin,
-    sync::{Arc, Mutex},
+    sync::Arc,
     task::{Context, Poll, ready},
 };
 
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
-use thread_safe::lock;
+use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use self::merger::Merger;
@@ -42,16 +42,16 @@ impl<S> Merging<S> {
 impl<S: AsyncRead + Unpin> AsyncRead for Merging<S> {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
-        while buffer.remaining() > 0 && lock(&self.shared.0).poll_output(cx, buffer).is_pending() {
+        while buffer.remaining() > 0 && self.shared.0.lock().poll_output(cx, buffer).is_pending() {
             if let Some(end) = self.end.take() {
                 return Poll::Ready(end);
             }
             let read = ready!(Pin::new(&mut self.stream).poll_read(cx, buffer));
             if read.is_err() || buffer.filled().len() == before {
-                lock(&self.shared.0).release_all();
+                self.shared.0.lock().release_all();
                 self.end = Some(read);
             } else {
-                lock(&self.shared.0).received(&buffer.filled()[before..]);
+                self.shared.0.lock().received(&buffer.filled()[before..]);
             }
             buffer.set_filled(before);
         }
@@ -82,7 +82,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Merging<S> {
         pieces: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let written = ready!(Pin::new(&mut self.stream).poll_write_vectored(cx, pieces))?;
-        let mut merger = lock(&self.shared.0);
+        let mut merger = self.shared.0.lock();
         let mut left = written;
         for piece in pieces {
             let size = left.min(piece.len());
@@ -111,8 +111,8 @@ impl<B> Tracked<B> {
     fn set_waiting(&mut self, is_waiting: bool) {
         let Some(shared) = &self.shared else { return };
         match (std::mem::replace(&mut self.is_waiting, is_waiting), is_waiting) {
-            (false, true) => lock(&shared.0).start_waiting(self.offset),
-            (true, false) => lock(&shared.0).stop_waiting(self.offset),
+            (false, true) => shared.0.lock().start_waiting(self.offset),
+            (true, false) => shared.0.lock().stop_waiting(self.offset),
             _ => {}
         }
     }

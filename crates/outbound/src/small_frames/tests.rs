@@ -92,6 +92,6 @@ async fn readers_get_all_data_without_delay() {
         tokio::spawn(connection);
         join_all((0..8).map(|number| read(8 * round + number, client.clone(), shared.clone()))).await;
         sleep(QUIET).await;
-        assert!(lock(&shared.0).is_empty(), "round {round}");
+        assert!(shared.0.lock().is_empty(), "round {round}");
     }
 }

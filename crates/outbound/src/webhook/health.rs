@@ -1,9 +1,8 @@
 //! What is known of a webhook without calling it.
 
-use std::{
-    sync::{Mutex, PoisonError},
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 /// The length at which an error is cut, in bytes.
 const MAX_ERROR: usize = 1024;
@@ -35,11 +34,11 @@ pub(super) struct LastCall(Mutex<Option<(Instant, Option<String>)>>);
 impl LastCall {
     pub(super) fn set(&self, error: Option<&str>) {
         let error = error.map(|error| error[..error.floor_char_boundary(MAX_ERROR)].to_owned());
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some((Instant::now(), error));
+        *self.0.lock() = Some((Instant::now(), error));
     }
 
     pub(super) fn health(&self, service_error: impl FnOnce() -> Option<String>) -> WebhookHealth {
-        let last = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let last = self.0.lock().clone();
         match last {
             Some((ended, Some(error))) => service_error()
                 .map_or(WebhookHealth::Failed { age: ended.elapsed(), error }, WebhookHealth::Unavailable),

@@ -7,7 +7,7 @@ mod target;
 use std::{
     fmt::Display,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
     time::Duration,
@@ -22,6 +22,7 @@ use bytes::Bytes;
 use histograms::owned::Owner;
 use http::{HeaderValue, Method, Request, Response, StatusCode, Uri, header};
 use net::Dial;
+use parking_lot::Mutex;
 use reload::Watched;
 use server_local::ServerLocal;
 use tokio::time::Instant;
@@ -394,12 +395,12 @@ impl Webhook {
     /// Returns the client for the current CAs and this certificate. Each change starts with new connections.
     fn client(&self, identity: Option<Arc<Identity>>) -> Result<HttpsClient, ClientError> {
         let bundle = self.access.bundle.current();
-        let mut built = self.client.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut built = self.client.lock();
         match &*built {
             Some(built) if Arc::ptr_eq(&built.bundle, &bundle) && built.identity == identity => built.client.clone(),
             _ => {
                 let client = self.build(&bundle, identity.as_deref());
-                *thread_safe::lock(&self.inherited_expiry) = None;
+                *self.inherited_expiry.lock() = None;
                 *built = Some(Built { bundle, identity, client: client.clone() });
                 client
             }

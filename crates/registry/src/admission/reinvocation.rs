@@ -2,10 +2,11 @@
 
 use std::{
     collections::{HashMap, HashSet},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
 };
 
 use apimachinery::{Str, Value, schema::Notation};
+use parking_lot::Mutex;
 
 use super::WholeObjects;
 
@@ -58,35 +59,31 @@ impl Reinvocation {
     }
 
     pub(super) fn whole_objects(&self) -> Option<Arc<WholeObjects>> {
-        self.rounds().whole.clone()
+        self.0.lock().whole.clone()
     }
 
     pub(super) fn requested_version(&self) -> Option<Str> {
-        self.rounds().requested_version.clone()
+        self.0.lock().requested_version.clone()
     }
 
     pub(super) fn set_requested_version(&self, version: &str) {
-        self.rounds().requested_version = Some(version.into());
-    }
-
-    fn rounds(&self) -> MutexGuard<'_, Rounds> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().requested_version = Some(version.into());
     }
 
     /// Keeps a validating plugin's guard until the write has been stored or has failed.
     #[doc(hidden)]
     pub fn hold(&self, guard: Box<dyn std::any::Any + Send>) {
-        self.rounds().held.push(guard);
+        self.0.lock().held.push(guard);
     }
 
     /// Returns whether this is the second round.
     pub fn is_second(&self) -> bool {
-        self.rounds().is_second
+        self.0.lock().is_second
     }
 
     /// Starts the second round, if one is needed.
     pub(super) fn begin_second(&self) -> bool {
-        let mut rounds = self.rounds();
+        let mut rounds = self.0.lock();
         rounds.is_second = rounds.wanted;
         rounds.wanted
     }
@@ -94,7 +91,7 @@ impl Reinvocation {
     /// Marks the start of a plugin's run. In the second round, detects whether other plugins have changed the object
     /// since.
     pub fn begin(&self, plugin: &'static str, object: &Value) {
-        let mut rounds = self.rounds();
+        let mut rounds = self.0.lock();
         let (is_second, whole) = (rounds.is_second, rounds.mutated());
         let memory = rounds.plugins.entry(plugin).or_default();
         if is_second && (memory.output.as_ref() != Some(object) || memory.whole != whole) {
@@ -104,59 +101,59 @@ impl Reinvocation {
 
     /// Returns whether a plugin should invoke a callee: always in the first round, and in the second only if needed.
     pub fn may_call(&self, plugin: &'static str, key: &str) -> bool {
-        let rounds = self.rounds();
+        let rounds = self.0.lock();
         !rounds.is_second || rounds.plugins.get(plugin).is_some_and(|memory| memory.again.contains(key))
     }
 
     /// Records that a callee changed the object, so earlier callees are reinvoked and all plugins run again.
     pub fn changed(&self, plugin: &'static str) {
-        let mut rounds = self.rounds();
+        let mut rounds = self.0.lock();
         rounds.wanted = true;
         rounds.plugins.entry(plugin).or_default().changed();
     }
 
     /// Records a call to a callee that requests reinvocation if the object changes.
     pub fn called(&self, plugin: &'static str, key: String) {
-        self.rounds().plugins.entry(plugin).or_default().called.insert(key);
+        self.0.lock().plugins.entry(plugin).or_default().called.insert(key);
     }
 
     /// Records what decoding has dropped from the result of a callee's patch, which replaces the client's document.
     #[doc(hidden)]
     pub fn note_patched(&self, notation: Notation) {
-        self.rounds().notation = Some(notation);
+        self.0.lock().notation = Some(notation);
     }
 
     /// Records the Scale that mutating admission sees: the client's, with all mutations so far.
     #[doc(hidden)]
     pub fn note_scale(&self, scale: Value) {
-        self.rounds().scale = Some(scale);
+        self.0.lock().scale = Some(scale);
     }
 
     /// Returns the Scale that was last recorded.
     #[doc(hidden)]
     pub fn scale(&self) -> Option<Value> {
-        self.rounds().scale.clone()
+        self.0.lock().scale.clone()
     }
 
     /// Takes the notation of the last patch, if there was one.
     pub(crate) fn take_notation(&self) -> Option<Notation> {
-        self.rounds().notation.take()
+        self.0.lock().notation.take()
     }
 
     /// Records that the write is a PUT or an apply that found no object.
     pub(crate) fn note_create_by_update(&self) {
-        self.rounds().creates_by_update = true;
+        self.0.lock().creates_by_update = true;
     }
 
     /// Returns, during mutation, whether a create comes from a PUT or an apply. Unlike a POST, those name the object in
     /// their path, and were authorized for that name.
     pub fn creates_by_update(&self) -> bool {
-        self.rounds().creates_by_update
+        self.0.lock().creates_by_update
     }
 
     /// Records a plugin's output.
     pub fn end(&self, plugin: &'static str, object: &Value) {
-        let mut rounds = self.rounds();
+        let mut rounds = self.0.lock();
         let whole = rounds.mutated();
         let memory = rounds.plugins.entry(plugin).or_default();
         (memory.output, memory.whole) = (Some(object.clone()), whole);

@@ -3,12 +3,10 @@
 //! A write through such a version keeps those fields. Converting the request's object would lose them, so a policy on
 //! another version would judge an object other than the one that is stored.
 
-use std::{
-    fmt,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{fmt, sync::Arc};
 
 use apimachinery::{Value, meta::status::Status};
+use parking_lot::Mutex;
 
 /// The versions of a resource, of which only the storage version is sure to hold a whole object.
 pub trait PartialVersions: Send + Sync {
@@ -60,26 +58,22 @@ impl WholeObjects {
     /// Makes `whole` the new object, and returns it in the version of `object`.
     pub(crate) fn replace(&self, object: &Value, whole: Value) -> Result<Value, Status> {
         let shown = self.versions.view(&whole, object.str_at(&["apiVersion"]).unwrap_or_default())?;
-        *self.lock() = Some((shown.clone(), whole));
+        *self.new.lock() = Some((shown.clone(), whole));
         Ok(shown)
     }
 
     /// Returns the result of the last mutation in another version, in the storage version.
     pub(crate) fn mutated(&self) -> Option<Value> {
-        self.lock().as_ref().map(|(_, whole)| whole.clone())
+        self.new.lock().as_ref().map(|(_, whole)| whole.clone())
     }
 
     fn whole(&self, object: &Value) -> Result<Value, Status> {
-        let known = self.lock().clone();
+        let known = self.new.lock().clone();
         match known {
             Some((shown, whole)) if shown == *object => Ok(whole),
             Some((_, whole)) => self.versions.merge(object, Some(&whole)),
             None => self.versions.merge(object, self.old.as_ref()),
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Option<(Value, Value)>> {
-        self.new.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

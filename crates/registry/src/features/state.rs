@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use apimachinery::compatibility::Change;
+use apimachinery::compatibility::{Change, DEFAULT};
 use prometheus::{IntGaugeVec, Opts, Registry};
 
 use super::{
@@ -10,7 +10,7 @@ use super::{
     dependencies::DEPENDENCIES,
     feature::Feature,
     gates::{self, FeatureGate, GATES, Gate, HELD_BACK, MERGED, Spec, Stage, UNIMPLEMENTED},
-    versions::{DEFAULT, Minor, Versions},
+    versions::{Minor, Versions},
 };
 
 /// An invalid gate setting. Displays upstream's message.

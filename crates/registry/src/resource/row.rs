@@ -14,7 +14,7 @@ use super::{Converter, Printer, Strategy};
 use crate::features::{FeatureGate, Features};
 
 /// The complete description of one resource in one version.
-#[derive(Clone)]
+#[derive(Clone, boxed::ThreadSafe)]
 pub struct Resource {
     /// The API group; empty for the core group.
     pub group: Str,
@@ -62,14 +62,6 @@ pub struct Resource {
     pub deprecation: Option<Deprecation>,
     /// The conditions under which the resource can be served.
     pub availability: Availability,
-}
-
-thread_safe::prove! {
-    Resource {
-        group, version, plural, singular, kind, list_kind, short_names, categories, namespaced, verbs,
-        storage_version_hash, subresources, schema, built_in, storage_path, storage_version, conversion, strategy,
-        printer, selectable_fields, unknown_field, deprecation, availability
-    }
 }
 
 /// The deprecation notice of a version.

@@ -5,13 +5,14 @@
 //! both cases, which has no earlier revisions. Our caches can read the store's history, so they have to be told.
 
 use std::{
-    sync::{Arc, Mutex, PoisonError, Weak},
+    sync::{Arc, Weak},
     time::Duration,
 };
 
 use apimachinery::meta::status::Status;
 use async_trait::async_trait;
 use futures_util::future::join_all;
+use parking_lot::Mutex;
 use storage::{Epoch, Revision, cache::ReadAt};
 use tokio::{sync::watch, time::timeout};
 
@@ -63,14 +64,14 @@ impl WatchFloor {
     pub fn cover(self: &Arc<Self>, lister: &Arc<Lister>) {
         if !lister.settings.placement.others.contains_key(&lister.group_resource()) {
             lister.expiry.get_or_init(|| Expiry::Floor(self.clone()));
-            self.listers.lock().unwrap_or_else(PoisonError::into_inner).push(Arc::downgrade(lister));
+            self.listers.lock().push(Arc::downgrade(lister));
         }
     }
 
     /// Sets the floor. The caches first advance to it, so that their lists can be continued as watches.
     #[boxed::future]
     pub async fn set(&self, revision: Revision, epoch: Epoch) {
-        let listers = std::mem::take(&mut *self.listers.lock().unwrap_or_else(PoisonError::into_inner));
+        let listers = std::mem::take(&mut *self.listers.lock());
         let caches: Vec<_> = listers.iter().filter_map(|lister| lister.upgrade()?.running_cache().cloned()).collect();
         let behind = caches.iter().filter(|cache| (1..revision).contains(&cache.revision()));
         let reads: Vec<_> = behind.map(|cache| cache.read(ReadAt::NotOlderThan(revision))).collect();

@@ -2,10 +2,7 @@
 
 use std::{
     cell::RefCell,
-    sync::{
-        Mutex,
-        atomic::{AtomicBool, Ordering::SeqCst},
-    },
+    sync::atomic::{AtomicBool, Ordering::SeqCst},
 };
 
 use apimachinery::{
@@ -22,6 +19,7 @@ use apimachinery::{
 };
 use async_trait::async_trait;
 use bytes::Bytes;
+use parking_lot::Mutex;
 
 #[allow(deprecated, reason = "released")]
 pub use crate::compat::{read_applied, read_applied_with_warnings};
@@ -441,9 +439,8 @@ impl Change for Apply<'_> {
             let of = format!("{namespace}/{name}; {}", kind.to_owned());
             Status::unknown_error(format!("failed to convert to unversioned ({of}): {}", why.message))
         })?;
-        if row.built_in
-            && let Ok(mut notation) = self.notation.lock()
-        {
+        if row.built_in {
+            let mut notation = self.notation.lock();
             *notation = current.map(|_| Notation::of(&row.schema, &object));
         }
         let is_rewritten = schema::raw::is_in(object.str_at(&["apiVersion"]).unwrap_or_default(), &row.kind)
@@ -467,7 +464,7 @@ impl Change for Apply<'_> {
         if !self.row.built_in {
             return decode::deletion::of_applied(self.row, &self.config.object);
         }
-        let of_update = self.notation.lock().ok().and_then(|notation| notation.clone());
+        let of_update = self.notation.lock().clone();
         of_update.unwrap_or_else(|| Notation::of(&self.row.schema, &self.config.object))
     }
 

@@ -8,7 +8,7 @@
 use std::{
     fmt,
     sync::{
-        Arc, Mutex, OnceLock, PoisonError,
+        Arc, OnceLock,
         atomic::{AtomicBool, Ordering::SeqCst},
     },
     time::Duration,
@@ -23,6 +23,7 @@ use apimachinery::{
     schema::raw,
 };
 use histograms::owned::Owner;
+use parking_lot::Mutex;
 use storage::{
     Error as StoreError, KeyValue, Memory, Range, RangeResult, Store,
     cache::{Cache, CacheEntry, CacheError, CacheOptions, Decode as _, DecodeError, Object, ReadAt, Snapshot},
@@ -42,6 +43,7 @@ use crate::{features::FeatureGate, resource::Resource};
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Read access to one stored resource. All versions of a resource share one lister, which uses the storage version.
+#[derive(boxed::ThreadSafe)]
 pub struct Lister {
     /// The row of the storage version.
     pub row: Arc<Resource>,
@@ -63,13 +65,6 @@ pub struct Lister {
     series: Mutex<Option<Owner>>,
     /// Where the objects are.
     pub(super) backend: Arc<dyn Backend>,
-}
-
-thread_safe::prove! {
-    Lister {
-        row, store, cache, form, settings, prefix, versions, conversion_calls, is_outdated, is_migrated, expiry, series,
-        backend
-    }
 }
 
 impl Lister {
@@ -314,7 +309,7 @@ impl Lister {
     /// Stops the cache and its watches, when the resource is removed or its registry is replaced.
     pub fn stop(&self) {
         self.mark_outdated();
-        *self.series.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        *self.series.lock() = None;
         if let Some(cache) = self.cache.get() {
             cache.stop();
         }

@@ -1,6 +1,6 @@
 //! What keeps an admitted pod from starting: the objects that it lacks, and the faults of its spec.
 
-use std::{collections::HashMap, sync::Mutex};
+use std::collections::HashMap;
 
 use apimachinery::{
     Str, Value,
@@ -10,7 +10,7 @@ use apimachinery::{
     meta::{Meta, status::Status},
 };
 use controllers::framework::{ControllerContext, objects::Key};
-use thread_safe::lock;
+use parking_lot::Mutex;
 
 use super::{
     assumptions,
@@ -243,7 +243,7 @@ impl Missing {
             }
         }
         if self.mounts.is_empty() {
-            self.mounts = lock(holders).acquire(spec, &usable);
+            self.mounts = holders.lock().acquire(spec, &usable);
         }
         if !self.mounts.is_empty() {
             self.dependencies.extend(claims.into_iter().map(|(_, claim)| (CLAIMS.resource, claim)));

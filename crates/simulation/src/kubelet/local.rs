@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex},
+    sync::Arc,
     time::{Duration, SystemTime},
 };
 
@@ -13,9 +13,9 @@ use apimachinery::{
 };
 use controllers::framework::{ControllerContext, objects::Key};
 use kube_core::simulated::{ProgramState, Takeover};
+use parking_lot::Mutex;
 use registry::Lister;
 use storage::cache::Object;
-use thread_safe::lock;
 
 use super::containers::{CRASH_LOOP, KILLED, Step, grant_resources, is, name, retire, wait};
 use crate::controller::{cached, part};
@@ -43,7 +43,7 @@ pub(super) struct Programs(Mutex<BTreeMap<Str, Program>>);
 
 impl Programs {
     pub(super) fn is_empty(&self) -> bool {
-        lock(&self.0).is_empty()
+        self.0.lock().is_empty()
     }
 
     /// Takes in a change of any Lease, and returns the pods that it affects.
@@ -57,8 +57,8 @@ impl Programs {
             expires: renewed.plus_seconds(Takeover::LEASE_SECONDS),
         });
         let old = match &new {
-            Some(new) => lock(&self.0).insert(key.name, new.clone()),
-            None => lock(&self.0).remove(&key.name),
+            Some(new) => self.0.lock().insert(key.name, new.clone()),
+            None => self.0.lock().remove(&key.name),
         };
         if let (Some(old), Some(new)) = (&old, &new)
             && old.takeover == new.takeover
@@ -77,7 +77,7 @@ impl Programs {
 
     /// Returns the programs in a pod's containers.
     pub(super) async fn of(&self, shared: &ControllerContext, pod: &Value) -> Result<Vec<Program>, Status> {
-        let covering: Vec<_> = lock(&self.0).values().filter(|program| program.takeover.covers(pod)).cloned().collect();
+        let covering: Vec<_> = self.0.lock().values().filter(|program| program.takeover.covers(pod)).cloned().collect();
         let (mut live, mut exited) = (Vec::new(), Vec::new());
         for program in covering {
             if !matches!(program.state(Timestamp::now()), (ProgramState::Exited(_), _)) {

@@ -15,7 +15,7 @@ mod sub_paths;
 use std::{
     collections::{BTreeSet, HashMap},
     net::IpAddr,
-    sync::{Arc, Mutex},
+    sync::Arc,
 };
 
 use admission::Admission;
@@ -37,11 +37,11 @@ use http::Method;
 use kube_core::simulated::is_simulated;
 use local::Programs;
 use mounts::Holders;
+use parking_lot::Mutex;
 use registry::Lister;
 use spec::PodSpec;
 use status::Host;
 use storage::cache::Object;
-use thread_safe::lock;
 use tokio::time::Instant;
 
 use crate::{
@@ -143,10 +143,10 @@ impl Kubelets {
             Some(Node { address: address_of(&node)?, is_ready: is_ready(&node), is_reachable })
         });
         let Some(node) = node else {
-            lock(&self.nodes).remove(&key.name);
+            self.nodes.lock().remove(&key.name);
             return;
         };
-        if lock(&self.nodes).insert(key.name.clone(), node) != Some(node) {
+        if self.nodes.lock().insert(key.name.clone(), node) != Some(node) {
             pods_on(&self.pods, &key.name).into_iter().for_each(|pod| self.queue.add(pod));
         }
     }
@@ -158,22 +158,22 @@ impl Kubelets {
         if let (None, Some(pod)) = (old, new)
             && let Some(address) = scan::text(&pod.json(), &["status", "podIP"])
         {
-            lock(&self.addresses).hold(&key, &address);
+            self.addresses.lock().hold(&key, &address);
             if !is_finished(pod) {
-                lock(&self.holders).hold(&PodSpec::of(&part(pod, &[])));
+                self.holders.lock().hold(&PodSpec::of(&part(pod, &[])));
             }
         }
         self.queue.add(key);
     }
 
     fn wake(&self, changed: Dependency) {
-        let (waiting, first) = (lock(&self.waiting), Key { namespace: Str::default(), name: Str::default() });
+        let (waiting, first) = (self.waiting.lock(), Key { namespace: Str::default(), name: Str::default() });
         let pods = waiting.range((changed.clone(), first)..).take_while(|(dependency, _)| *dependency == changed);
         pods.for_each(|(_, pod)| self.queue.add(pod.clone()));
     }
 
     fn unmount(&self, pod: &Key) {
-        let freed = lock(&self.holders).release(pod);
+        let freed = self.holders.lock().release(pod);
         freed.into_iter().for_each(|claim| self.wake((CLAIMS.resource, claim)));
     }
 
@@ -182,7 +182,7 @@ impl Kubelets {
         if notes.waits_for == dependencies {
             return;
         }
-        let mut waiting = lock(&self.waiting);
+        let mut waiting = self.waiting.lock();
         for dependency in std::mem::replace(&mut notes.waits_for, dependencies) {
             waiting.remove(&(dependency, key.clone()));
         }
@@ -192,13 +192,13 @@ impl Kubelets {
 
     async fn sync(self: Arc<Self>, key: Key) -> Result<Outcome, Status> {
         let pod = self.pods.find(&key.namespace, &key.name).await?;
-        let mut notes = lock(&self.notes).get(&key).cloned().unwrap_or_default();
+        let mut notes = self.notes.lock().get(&key).cloned().unwrap_or_default();
         let created = pod.as_ref().map_or(0, |pod| pod.create_revision());
         if pod.is_none() || notes.created != 0 && notes.created != created {
             self.wait(&key, &mut notes, Vec::new());
-            lock(&self.addresses).release(&key);
-            lock(&self.notes).remove(&key);
-            lock(&self.admission).forget(&key);
+            self.addresses.lock().release(&key);
+            self.notes.lock().remove(&key);
+            self.admission.lock().forget(&key);
             self.unmount(&key);
             notes = Notes::default();
         } else if pod.as_deref().is_some_and(is_finished) {
@@ -210,13 +210,13 @@ impl Kubelets {
         if !self.programs.is_empty() {
             notes.up_to_date = None;
         }
-        let node = lock(&self.nodes).get(&node).copied();
+        let node = self.nodes.lock().get(&node).copied();
         let Some(node) = node.filter(|node| notes.up_to_date != Some((pod.revision(), *node))) else {
             return Ok(Outcome::Done);
         };
         notes.created = created;
         let result = self.advance(&key, pod, node, &mut notes).await;
-        lock(&self.notes).insert(key, notes);
+        self.notes.lock().insert(key, notes);
         result.or_else(|status| written::<()>(Err(status)))
     }
 
@@ -246,7 +246,7 @@ impl Kubelets {
                 behavior.failing_attempts.map_or(0, |most| self.earlier_attempts(object, &pod, most));
             missing = dependencies::missing(&self.shared, &self.holders, &pod, &behavior).await?;
             let is_on_host = pod.at(&["spec", "hostNetwork"]) == Some(&Value::from(true));
-            let pod_address = if is_on_host { address } else { lock(&self.addresses).take(key)?.into() };
+            let pod_address = if is_on_host { address } else { self.addresses.lock().take(key)?.into() };
             let programs = &self.programs.of(&self.shared, &pod).await?;
             let clock = Clock { now: Timestamp::now(), written: notes.written };
             let (rules, report) = (&*self.rules, Report::default());
@@ -287,9 +287,9 @@ impl Kubelets {
         // A node that a test has just made has no room until its first report.
         let is_reported = |node: &Arc<Object>| scan::field(&node.json(), &["status", "allocatable", "pods"]).is_some();
         let Some(node) = node.filter(is_reported) else { return Ok(Some(Outcome::Retry)) };
-        let rejection = lock(&self.admission).rejection(&self.pods, object, pod, &node);
+        let rejection = self.admission.lock().rejection(&self.pods, object, pod, &node);
         let Some((reason, message)) = rejection else { return Ok(None) };
-        let time = *notes.rejection_time.get_or_insert_with(|| lock(&self.admission).rejection_time(pod));
+        let time = *notes.rejection_time.get_or_insert_with(|| self.admission.lock().rejection_time(pod));
         let delay = time.duration_since(Instant::now());
         if !delay.is_zero() && !Meta::of(pod).is_terminating() {
             return Ok(Some(Outcome::After(delay)));

@@ -2,11 +2,7 @@
 
 mod status;
 
-use std::{
-    collections::HashSet,
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use apimachinery::{
     Str, Value, array,
@@ -23,11 +19,11 @@ use kube_core::{
     leader_election::NAMESPACE,
     simulated::{NODE_PREFIX, is_numbered, is_simulated, node_number},
 };
+use parking_lot::Mutex;
 use registry::Lister;
 use status::{NOT_READY, new_node, reported};
 pub(crate) use status::{address_of, condition_taints, is_ready};
 use storage::cache::Object;
-use thread_safe::lock;
 use tokio::time::Instant;
 
 use crate::{
@@ -107,13 +103,13 @@ impl Nodes {
         let node = new.map(|node| part(node, &[]));
         let is_replaced = old.zip(new).is_some_and(|(old, new)| old.create_revision() != new.create_revision());
         if node.as_ref().is_none_or(|node| !is_simulated(node) || Behavior::of_node(node).is_unreachable) {
-            lock(&self.beating).remove(&key);
-        } else if lock(&self.beating).insert(key.clone()) || is_replaced {
+            self.beating.lock().remove(&key);
+        } else if self.beating.lock().insert(key.clone()) || is_replaced {
             queue.add(Step::Heartbeat(key.clone()));
         }
-        let Some(node) = node else { return lock(&self.addresses).release(&key) };
+        let Some(node) = node else { return self.addresses.lock().release(&key) };
         if let Some(address) = address_of(&node) {
-            lock(&self.addresses).hold(&key, &address.to_string());
+            self.addresses.lock().hold(&key, &address.to_string());
         }
         let before = old.map(|old| part(old, &["status"])).unwrap_or_default();
         for (name, amount) in before.get("capacity").and_then(Value::as_object).into_iter().flatten() {
@@ -182,7 +178,7 @@ impl Nodes {
         }
         let address = match address_of(node) {
             Some(address) => address,
-            None => lock(&self.addresses).take(key)?.into(),
+            None => self.addresses.lock().take(key)?.into(),
         };
         let changed = reported(node.clone(), &behavior, address);
         if changed == *node {
@@ -199,7 +195,7 @@ impl Nodes {
 
     async fn heartbeat(&self, node: &Value) -> Result<Outcome, Status> {
         let (meta, leases) = (Meta::of(node), collection(LEASES, "kube-node-lease"));
-        let nodes = u32::try_from(lock(&self.beating).len()).unwrap_or(u32::MAX);
+        let nodes = u32::try_from(self.beating.lock().len()).unwrap_or(u32::MAX);
         let interval = HEARTBEAT_INTERVAL.max(HEARTBEAT_SPACING * nodes);
         let duration = i32::try_from((4 * interval).as_secs()).unwrap_or(i32::MAX);
         let owner = object! { "apiVersion" => "v1", "kind" => "Node", "name" => meta.name(), "uid" => meta.uid() };

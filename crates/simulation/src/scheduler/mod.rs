@@ -10,7 +10,7 @@ mod state;
 mod topology;
 mod verdict;
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use apimachinery::{
     Value,
@@ -27,12 +27,12 @@ use controllers::framework::{
 pub(crate) use fit::misfit;
 use kube_core::simulated::{condition, put_condition};
 pub(crate) use node::{Load, Node};
+use parking_lot::Mutex;
 use preemption::Nomination;
 use registry::Lister;
 pub(crate) use shape::Shape;
 pub(crate) use state::SCHEDULER_NAME;
 use state::State;
-use thread_safe::lock;
 use verdict::Verdict;
 
 use crate::{
@@ -94,7 +94,7 @@ pub(crate) async fn run(context: Arc<ControllerContext>, ready: Ready) {
 impl Scheduler {
     /// Changes the state, and has the waiting pods reconsidered if that may help them.
     fn change<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         let result = change(&mut state);
         if let Some(delay) = state.take_retry() {
             self.queue.add_after(Step::Reconsider, delay);

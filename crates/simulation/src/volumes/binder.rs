@@ -1,9 +1,6 @@
 //! Binds claims to volumes, asks provisioners for the missing ones, and releases the volumes of deleted claims.
 
-use std::{
-    collections::BTreeSet,
-    sync::{Arc, Mutex},
-};
+use std::{collections::BTreeSet, sync::Arc};
 
 use apimachinery::{
     Str, Value,
@@ -15,9 +12,9 @@ use controllers::framework::{
     Backoff, Client, ControllerContext, Events, Outcome, Queue, Ready,
     objects::{Key, written},
 };
+use parking_lot::Mutex;
 use registry::Lister;
 use storage::cache::Object;
-use thread_safe::lock;
 
 use super::{
     ASKED_PROVISIONER, BIND_COMPLETED, BOUND_BY_CONTROLLER, CAPACITY, CLAIMS, Claims, MODE, PROVISIONED_BY,
@@ -87,8 +84,8 @@ pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
                 this.queue.add(Subject::Growth(key.clone()));
             }
             match new.is_some_and(|claim| part(claim, &["status", "phase"]).as_str() != Some("Bound")) {
-                true => lock(&this.pending).insert(key.clone()),
-                false => lock(&this.pending).remove(&key),
+                true => this.pending.lock().insert(key.clone()),
+                false => this.pending.lock().remove(&key),
             };
             this.volumes_of(Some(&key)).iter().for_each(|name| this.queue.add(Subject::Volume(named(name))));
             this.queue.add(Subject::Claim(key));
@@ -105,7 +102,7 @@ impl Binder {
     fn volume_changed(&self, key: Key, old: Option<&Arc<Object>>, new: Option<&Arc<Object>>) {
         let [before, after] =
             [old, new].map(|state| state.map(|volume| referred(&part(volume, &["spec", "claimRef"]))));
-        let mut by_claim = lock(&self.by_claim);
+        let mut by_claim = self.by_claim.lock();
         if let Some(claim) = &before {
             by_claim.remove(&(claim.clone(), key.name.clone()));
         }
@@ -115,7 +112,7 @@ impl Binder {
             self.retry_pending();
         }
         [before, after].into_iter().flatten().flatten().for_each(|claim| self.queue.add(Subject::Claim(claim)));
-        let by_volume = lock(&self.by_volume);
+        let by_volume = self.by_volume.lock();
         let naming = by_volume.range((key.name.clone(), named(""))..).take_while(|(volume, _)| *volume == key.name);
         naming.for_each(|(_, claim)| self.queue.add(Subject::Claim(claim.clone())));
         self.queue.add(Subject::Volume(key));
@@ -125,7 +122,7 @@ impl Binder {
         let entry = |claim: &Arc<Object>| {
             part(claim, &["spec", "volumeName"]).as_str().map(|name| (Str::from(name), key.clone()))
         };
-        let mut by_volume = lock(&self.by_volume);
+        let mut by_volume = self.by_volume.lock();
         if let Some(old) = old.and_then(entry) {
             by_volume.remove(&old);
         }
@@ -142,10 +139,10 @@ impl Binder {
             for (_, name) in claims_of(&pod.filter(is_refused).map(|pod| part(pod, &[])).unwrap_or_default()) {
                 let entry = (Key { namespace: key.namespace.clone(), name }, key.name.clone());
                 if waits {
-                    lock(&self.consumers).insert(entry.clone());
+                    self.consumers.lock().insert(entry.clone());
                     self.queue.add(Subject::Claim(entry.0));
                 } else {
-                    lock(&self.consumers).remove(&entry);
+                    self.consumers.lock().remove(&entry);
                 }
             }
         }
@@ -153,7 +150,7 @@ impl Binder {
 
     /// Returns the reason and message for a claim that waits for a pod to get a node.
     fn delay_of(&self, claim: &Key) -> (&'static str, String) {
-        let consumers = lock(&self.consumers);
+        let consumers = self.consumers.lock();
         let own = consumers.range((claim.clone(), Str::default())..).take_while(|(of, _)| of == claim);
         match &own.map(|(_, pod)| pod.as_str()).take(NAMED_CONSUMERS).collect::<Vec<_>>()[..] {
             [] => ("WaitForFirstConsumer", "waiting for first consumer to be created before binding".to_owned()),
@@ -172,12 +169,12 @@ impl Binder {
     }
 
     fn retry_pending(&self) {
-        lock(&self.pending).iter().for_each(|claim| self.queue.add(Subject::Claim(claim.clone())));
+        self.pending.lock().iter().for_each(|claim| self.queue.add(Subject::Claim(claim.clone())));
     }
 
     /// Returns the volumes that refer to a claim, or to none.
     fn volumes_of(&self, claim: Option<&Key>) -> Vec<Str> {
-        let by_claim = lock(&self.by_claim);
+        let by_claim = self.by_claim.lock();
         let found = by_claim.range((claim.cloned(), Str::default())..).take_while(|(of, _)| of.as_ref() == claim);
         found.map(|(_, name)| name.clone()).collect()
     }

@@ -2,11 +2,11 @@
 
 use std::{
     collections::{HashMap, VecDeque},
-    sync::{Mutex, PoisonError},
     time::{Duration, Instant},
 };
 
 use histograms::recent::RETENTION;
+use parking_lot::Mutex;
 
 use super::{REPEATED, is_failing};
 use crate::units::span;
@@ -23,7 +23,7 @@ pub(crate) struct MemberHistory(Mutex<HashMap<String, Samples>>);
 
 impl MemberHistory {
     pub(crate) fn record(&self, now: Instant, members: HashMap<String, bool>) {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock();
         for (address, is_up) in members {
             let samples = all.entry(address).or_default();
             let expired = samples.partition_point(|(at, _)| *at + RETENTION < now);
@@ -34,7 +34,7 @@ impl MemberHistory {
 
     /// Describes a member that stays down, or that keeps failing. A single outage that has ended counts as repaired.
     pub(crate) fn fault(&self, address: &str, is_up: bool, now: Instant, window: Duration) -> Option<String> {
-        let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let all = self.0.lock();
         let samples = all.get(address).into_iter().flatten();
         if !is_up && samples.clone().rev().take(REPEATED as usize).all(|(_, was_up)| !was_up) {
             return Some("It fails its probes.".to_owned());

@@ -4,9 +4,9 @@
 //! denials make these by the thousand, and would swamp a store that is slow already. Only a store that has never
 //! answered a progress request is read, since its caches may never learn that they are current.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
-use thread_safe::lock;
+use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 
 use super::{
@@ -30,7 +30,7 @@ impl Cache {
         listed: Option<Listed<'_>>,
         from_store: &mut bool,
     ) -> Result<Listing, CacheError> {
-        let whole = (listed.is_none() && !self.store.answers_progress()).then(|| lock(&self.next_whole_read).clone());
+        let whole = (listed.is_none() && !self.store.answers_progress()).then(|| self.next_whole_read.lock().clone());
         match (self.catch_up(listed).await, whole) {
             (Err(CacheError::TooLarge { .. }), _) if listed.is_some_and(|listed| listed.falls_back) => {
                 *from_store = true;
@@ -46,7 +46,7 @@ impl Cache {
 
     async fn read_whole(&self) -> Result<Snapshot, CacheError> {
         // Whoever arrives after this point may know of a write that this read lacks.
-        *lock(&self.next_whole_read) = Arc::default();
+        *self.next_whole_read.lock() = Arc::default();
         self.join_parts(self.read_from_store(None, None).await?).await
     }
 }

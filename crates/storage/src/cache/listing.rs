@@ -1,8 +1,9 @@
 //! The keys that a list examines. The cache has them in one snapshot. If it lacks their revision, they are read from the
 //! store in parts of bounded size, and only as far as the list needs them.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::{task::spawn_blocking, time::Instant};
 
 use super::{
@@ -31,7 +32,7 @@ static UNSENT: Mutex<Vec<(Weak<Object>, Share)>> = Mutex::new(Vec::new());
 
 /// Releases the shares of the lists that have been sent, and returns the others.
 fn release_sent() -> MutexGuard<'static, Vec<(Weak<Object>, Share)>> {
-    let mut unsent = UNSENT.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut unsent = UNSENT.lock();
     unsent.retain(|(last, _)| last.strong_count() > 0);
     unsent
 }

@@ -1,14 +1,12 @@
 //! Plain counters of a cache; the server exports them under upstream's names.
 
 use std::{
-    sync::{
-        Mutex, PoisonError,
-        atomic::{AtomicU64, Ordering},
-    },
+    sync::atomic::{AtomicU64, Ordering},
     time::Duration,
 };
 
 use histograms::families;
+use parking_lot::Mutex;
 use prometheus::proto::{LabelPair, Metric};
 
 use super::Cache;
@@ -168,7 +166,7 @@ impl Cache {
 
     /// Returns the durations and failures of the lists that fill the cache.
     pub fn initializations(&self) -> Initializations {
-        *self.shared.counters.initializations.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.shared.counters.initializations.lock()
     }
 }
 
@@ -198,7 +196,7 @@ pub(super) struct Counters {
 impl Counters {
     /// Records how long it took to fill the cache, or `None` for a failure.
     pub(super) fn initialized(&self, time: Option<Duration>) {
-        let mut all = self.initializations.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.initializations.lock();
         match time {
             Some(time) => {
                 all.counts[Initializations::BOUNDS.partition_point(|bound| *bound < time.as_secs_f64())] += 1;

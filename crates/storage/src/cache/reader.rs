@@ -86,6 +86,7 @@ impl CacheError {
 
 /// The watch cache of one resource. [`Cache::stop`] ends its feed and its watchers. Dropping it does too, but watchers
 /// keep it alive.
+#[derive(boxed::ThreadSafe)]
 pub struct Cache {
     pub(super) shared: Arc<Shared>,
     pub(super) store: Arc<dyn Store>,
@@ -97,8 +98,6 @@ pub struct Cache {
     pub(super) part_reads: Semaphore,
     pub(super) next_whole_read: NextWholeRead,
 }
-
-thread_safe::prove!(Cache { shared, store, asking, history, keeper, whole_reads, part_reads, next_whole_read });
 
 impl Cache {
     /// Starts a cache of the keys under `prefix` (which ends in `/`). Returns immediately; use [`Cache::ready`] to wait

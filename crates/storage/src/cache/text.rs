@@ -3,9 +3,10 @@
 //! The representation changes in place, so every snapshot and change that has the object gains from it. The bytes that
 //! readers get never change.
 
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 
 use super::{delta, encodings::FormId};
 use crate::usage::BASES;
@@ -91,17 +92,13 @@ impl Text {
         Text(Mutex::new(State::New(json)))
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(super) fn json(&self) -> Bytes {
-        self.lock().json()
+        self.0.lock().json()
     }
 
     /// Appends the JSON, without its first `skip` bytes.
     pub(super) fn append(&self, skip: usize, out: &mut Vec<u8>) {
-        let state = self.lock();
+        let state = self.0.lock();
         let whole = match &*state {
             State::New(json) | State::Whole(json) => json,
             State::Compressed(Compressed { base, json: None, .. }) => &base.json,
@@ -114,7 +111,7 @@ impl Text {
 
     /// Returns the JSON, and holds it whole from now on.
     pub(super) fn expand(&self) -> Bytes {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         let json = state.json();
         *state = State::Whole(json.clone());
         json
@@ -122,12 +119,12 @@ impl Text {
 
     /// Returns whether the text has yet to be compared with others.
     pub(super) fn is_new(&self) -> bool {
-        matches!(*self.lock(), State::New(_))
+        matches!(*self.0.lock(), State::New(_))
     }
 
     /// Records the outcome of that comparison, unless the text has been expanded meanwhile.
     pub(super) fn finish_compression(&self, compressed: Option<Compressed>) {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         if let State::New(json) = &*state {
             *state = compressed.map_or_else(|| State::Whole(json.clone()), State::Compressed);
         }
@@ -135,39 +132,39 @@ impl Text {
 
     /// Returns the base and the length of the delta, if the text is compressed.
     pub(super) fn base(&self) -> Option<(Arc<Base>, usize)> {
-        let State::Compressed(compressed) = &*self.lock() else { return None };
+        let State::Compressed(compressed) = &*self.0.lock() else { return None };
         Some((compressed.base.clone(), compressed.len()))
     }
 
     /// Makes this text, which is `json`, a base for others.
     pub(super) fn make_base(&self, json: Bytes) -> Arc<Base> {
         let base = Arc::new(Base::new(json));
-        *self.lock() = State::Compressed(Compressed { base: base.clone(), json: None, form: None });
+        *self.0.lock() = State::Compressed(Compressed { base: base.clone(), json: None, form: None });
         base
     }
 
     /// Returns the form that [`Text::offer_form`] kept.
     pub(super) fn form(&self, id: FormId) -> Option<Bytes> {
-        let State::Compressed(Compressed { base, form: Some(delta), .. }) = &*self.lock() else { return None };
+        let State::Compressed(Compressed { base, form: Some(delta), .. }) = &*self.0.lock() else { return None };
         let (_, form) = base.form.get().filter(|(held, _)| *held == id && !delta.is_empty())?;
         Some(delta::decode(form, delta).into())
     }
 
     /// Returns whether [`Text::offer_form`] would try to keep a form.
     pub(super) fn accepts_form(&self) -> bool {
-        matches!(&*self.lock(), State::Compressed(compressed) if compressed.accepts_form())
+        matches!(&*self.0.lock(), State::Compressed(compressed) if compressed.accepts_form())
     }
 
     /// Keeps another form as a delta, if both deltas fit into two thirds of the JSON's `len`. Objects that share a base
     /// then take no more memory with the form than they would whole without it.
     pub(super) fn offer_form(&self, id: FormId, form: &[u8], len: usize) {
-        let (base, room) = match &*self.lock() {
+        let (base, room) = match &*self.0.lock() {
             State::Compressed(own) if own.accepts_form() => (own.base.clone(), (len * 2 / 3).saturating_sub(own.len())),
             _ => return,
         };
         let shared = (form.len() <= len).then(|| base.form_or(id, form));
         let delta = shared.filter(|(held, _)| *held == id).and_then(|(_, shared)| delta::encode(shared, form, room));
-        if let State::Compressed(own) = &mut *self.lock()
+        if let State::Compressed(own) = &mut *self.0.lock()
             && Arc::ptr_eq(&own.base, &base)
         {
             own.form.get_or_insert(delta.unwrap_or_default());

@@ -8,7 +8,7 @@ use std::{
     cmp::Reverse,
     collections::{BTreeMap, HashSet},
     sync::{
-        Arc, Mutex, Weak,
+        Arc, Weak,
         atomic::{AtomicUsize, Ordering::Relaxed},
     },
     thread::{self, JoinHandle},
@@ -16,8 +16,8 @@ use std::{
     vec,
 };
 
+use parking_lot::Mutex;
 use platform::capacity;
-use thread_safe::lock;
 
 use super::{
     budget::GUARANTEED,
@@ -53,13 +53,13 @@ impl Unsent {
             return Unsent { batch: objects, later: None };
         }
         let queue = Arc::new(Mutex::new(Queue { objects, read_at: Instant::now(), is_evicted: false }));
-        lock(&QUEUES).insert(Arc::as_ptr(&queue).addr(), Arc::downgrade(&queue));
+        QUEUES.lock().insert(Arc::as_ptr(&queue).addr(), Arc::downgrade(&queue));
         Unsent { batch: vec::IntoIter::default(), later: Some(queue) }
     }
 
     /// Returns whether objects were dropped to stay within the budget. The response must then fail.
     pub fn is_evicted(&self) -> bool {
-        self.later.as_ref().is_some_and(|queue| lock(queue).is_evicted)
+        self.later.as_ref().is_some_and(|queue| queue.lock().is_evicted)
     }
 }
 
@@ -68,7 +68,7 @@ impl Iterator for Unsent {
 
     fn next(&mut self) -> Option<Arc<Object>> {
         if self.batch.as_slice().is_empty() {
-            let mut queue = lock(self.later.as_ref()?);
+            let mut queue = self.later.as_ref()?.lock();
             let count = batch_len(queue.objects.as_slice());
             self.batch = queue.objects.by_ref().take(count).collect::<Vec<_>>().into_iter();
             queue.read_at = Instant::now();
@@ -80,7 +80,7 @@ impl Iterator for Unsent {
 impl Drop for Unsent {
     fn drop(&mut self) {
         if let Some(queue) = &self.later {
-            lock(&QUEUES).remove(&Arc::as_ptr(queue).addr());
+            QUEUES.lock().remove(&Arc::as_ptr(queue).addr());
         }
     }
 }
@@ -103,7 +103,7 @@ pub(super) fn note_outdated(bytes: usize) {
     if outdated_bytes() <= budget || UNCHECKED.fetch_add(bytes, Relaxed) + bytes < budget / CHECKS {
         return;
     }
-    let mut last = lock(&LAST_CHECK);
+    let mut last = LAST_CHECK.lock();
     if let Some(finished) = last.take_if(|thread| thread.is_finished()) {
         // Detaching a thread as it ends can crash in glibc. The check catches its own panics.
         let _ = finished.join();
@@ -113,7 +113,7 @@ pub(super) fn note_outdated(bytes: usize) {
     }
     UNCHECKED.store(0, Relaxed);
     let check = move || {
-        let queues = lock(&QUEUES).values().filter_map(Weak::upgrade).collect();
+        let queues = QUEUES.lock().values().filter_map(Weak::upgrade).collect();
         let responses = supervisor::catch_blocking("evict-unsent", || evict(queues, budget)).unwrap_or(0);
         if responses > 0 {
             tracing::warn!(responses, budget, "ended lists or watches whose slow clients kept old objects in memory");
@@ -129,13 +129,13 @@ pub(super) fn note_outdated(bytes: usize) {
 /// Empties the queues that do not fit, and returns their number. An object counts once, however many have it. One queue
 /// may exceed the budget, so that a resource of any size can be read while it is rewritten.
 fn evict(mut queues: Vec<Arc<Mutex<Queue>>>, budget: usize) -> usize {
-    queues.sort_by_cached_key(|queue| Reverse(lock(queue).read_at));
+    queues.sort_by_cached_key(|queue| Reverse(queue.lock().read_at));
     let mut counted = HashSet::new();
     let mut room = budget;
     let mut may_exceed = true;
     let mut evicted = 0;
     for queue in queues {
-        let mut queue = lock(&queue);
+        let mut queue = queue.lock();
         let is_uncounted = |object: &&Arc<Object>| object.is_outdated() && !counted.contains(&object.serial());
         let own: Vec<_> = queue.objects.as_slice().iter().filter(is_uncounted).collect();
         let bytes: usize = own.iter().map(|object| object.memory()).sum();
@@ -196,9 +196,9 @@ mod tests {
             let evicted = evict(queues.clone(), budget * objects[0].memory());
             prop_assert!(alive() <= budget + shares.iter().max().unwrap());
             prop_assert!(evicted == 0 || before > budget);
-            prop_assert!(!lock(queues.last().unwrap()).is_evicted, "the one that read last stays");
+            prop_assert!(!queues.last().unwrap().lock().is_evicted, "the one that read last stays");
             for ((queue, held), share) in queues.iter().zip(&readers).zip(shares) {
-                let queue = lock(queue);
+                let queue = queue.lock();
                 prop_assert_eq!(queue.objects.len(), if queue.is_evicted { 0 } else { held.len() });
                 prop_assert!(share > 0 || !queue.is_evicted);
             }

@@ -5,9 +5,10 @@
 
 use std::{
     collections::VecDeque,
-    sync::{Mutex, MutexGuard, PoisonError},
     time::{Duration, SystemTime},
 };
+
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::Revision;
 
@@ -98,13 +99,13 @@ impl Clock {
     /// Limits a revision's write time, in microseconds, to what the clock was later set back to. Times then increase
     /// with revisions, and a time that the clock showed twice means the second.
     pub(crate) fn limit(&self, revision: Revision, time: u64) -> u64 {
-        let steps = &self.readings().steps;
+        let steps = &self.readings.lock().steps;
         steps.get(steps.partition_point(|(last, _)| *last < revision)).map_or(time, |(_, limit)| time.min(*limit))
     }
 
     /// Reads the wall clock, and notices if it went back.
     fn read(&self) -> MutexGuard<'_, Readings> {
-        let mut readings = self.readings();
+        let mut readings = self.readings.lock();
         let (now, uptime) = (micros((self.wall)()).saturating_add_signed(self.offset).max(1), (self.uptime)());
         let (before, then) = std::mem::replace(&mut readings.last, (now, uptime));
         if now < before {
@@ -116,10 +117,6 @@ impl Clock {
             readings.steps.push_back((Revision::MAX, limit));
         }
         readings
-    }
-
-    fn readings(&self) -> MutexGuard<'_, Readings> {
-        self.readings.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -3,12 +3,13 @@
 use std::{
     collections::BTreeSet,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
 };
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 
 use super::{Embedded, blocking, read::Values, times::Records};
 use crate::{Error, Revision, encrypt};
@@ -33,7 +34,7 @@ impl Damage {
 
     /// Returns the placeholder for a damaged value, and logs it the first time.
     pub(crate) fn substitute(&self, key: &str, revision: Revision) -> Bytes {
-        let mut logged = self.logged.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut logged = self.logged.lock();
         if logged.len() < MAX_LOGGED && logged.insert(revision) {
             tracing::error!(
                 key,

@@ -6,11 +6,12 @@ use std::{
     ops::Range,
     path::{Path, PathBuf},
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
 };
 
+use parking_lot::Mutex;
 use redb::{Database, ReadTransaction, ReadableDatabase, ReadableTable};
 
 use super::{
@@ -111,7 +112,7 @@ impl Folder {
     /// Unlocks the directory.
     pub(crate) fn release(&self) {
         // Closing is not enough: a child process that another thread is starting shares the lock until its exec.
-        if let Some(lock) = self.lock.lock().unwrap_or_else(PoisonError::into_inner).take() {
+        if let Some(lock) = self.lock.lock().take() {
             let _ = lock.unlock();
         }
     }
@@ -199,12 +200,12 @@ impl Folder {
 
     /// Returns the database writes that may not be on disk yet.
     pub(crate) fn unsynced_database(&self) -> Arc<Unsynced> {
-        self.unsynced_database.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.unsynced_database.lock().clone()
     }
 
     /// Switches write tracking to a new database file.
     pub(crate) fn set_unsynced_database(&self, unsynced: Arc<Unsynced>) {
-        *self.unsynced_database.lock().unwrap_or_else(PoisonError::into_inner) = unsynced;
+        *self.unsynced_database.lock() = unsynced;
     }
 
     /// Ensures that a power loss cannot change which file is the database. Until then, nothing may be dropped that only

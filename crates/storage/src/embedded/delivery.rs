@@ -4,11 +4,11 @@
 //! progress, so sinks and callers see the batches in order.
 
 use std::{
-    sync::{Arc, Mutex, MutexGuard, mpsc},
+    sync::{Arc, mpsc},
     thread,
 };
 
-use thread_safe::lock;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 
 use super::{Embedded, Shared};
@@ -31,7 +31,7 @@ pub(crate) struct Delivery {
 
 impl Delivery {
     fn run(self, shared: &Shared, watchers: &Mutex<Watchers>) {
-        lock(watchers).feed(&self.events);
+        watchers.lock().feed(&self.events);
         shared.deliver(self.revision);
         for (caller, outcome) in self.replies {
             // The caller may no longer be waiting.
@@ -99,7 +99,7 @@ impl Deliveries {
     /// Returns the open watches, once they have all committed writes.
     pub(crate) fn watchers(&mut self) -> MutexGuard<'_, Watchers> {
         self.wait();
-        lock(&self.watchers)
+        self.watchers.lock()
     }
 
     /// Delivers a batch on the caller's thread.

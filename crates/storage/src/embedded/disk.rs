@@ -7,9 +7,10 @@ use std::{
     ops::Range,
     panic::{AssertUnwindSafe, catch_unwind},
     path::Path,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    sync::{Arc, Weak},
 };
 
+use parking_lot::Mutex;
 use redb::{Database, StorageBackend};
 
 use super::{files::FileSystem, frozen::Frozen};
@@ -34,34 +35,30 @@ impl fmt::Debug for Unsynced {
 }
 
 impl Unsynced {
-    fn ranges(&self) -> MutexGuard<'_, Vec<Range<u64>>> {
-        self.ranges.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Preserves overwritten data for this reader until it is dropped.
     pub(crate) fn freeze(&self, frozen: &Arc<Frozen>) {
-        self.frozen.lock().unwrap_or_else(PoisonError::into_inner).push(Arc::downgrade(frozen));
+        self.frozen.lock().push(Arc::downgrade(frozen));
     }
 
     /// Notifies readers that a range is about to be overwritten or truncated.
     fn changes(&self, range: &Range<u64>) {
-        let mut frozen = self.frozen.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut frozen = self.frozen.lock();
         frozen.retain(|frozen| frozen.upgrade().inspect(|frozen| frozen.keep(range.clone())).is_some());
     }
 
     fn note(&self, range: Range<u64>) {
-        self.ranges().push(range);
+        self.ranges.lock().push(range);
     }
 
     /// Takes over the unsynced ranges of a file that may be this one.
     pub(crate) fn add(&self, other: &Unsynced) {
-        let more = std::mem::take(&mut *other.ranges());
-        self.ranges().extend(more);
+        let more = std::mem::take(&mut *other.ranges.lock());
+        self.ranges.lock().extend(more);
     }
 
     /// Persists the data that reads of the file return.
     fn mend(&self, file: &dyn StorageBackend) -> io::Result<()> {
-        let ranges = self.ranges().clone();
+        let ranges = self.ranges.lock().clone();
         if ranges.is_empty() {
             return Ok(());
         }
@@ -74,7 +71,7 @@ impl Unsynced {
             }
         }
         file.sync_data()?;
-        self.ranges().clear();
+        self.ranges.lock().clear();
         Ok(())
     }
 }
@@ -101,9 +98,9 @@ impl StorageBackend for Tracked {
 
     fn sync_data(&self) -> io::Result<()> {
         // Concurrent writes may or may not be synced.
-        let before = self.1.ranges().len();
+        let before = self.1.ranges.lock().len();
         self.0.sync_data()?;
-        let mut ranges = self.1.ranges();
+        let mut ranges = self.1.ranges.lock();
         let synced = before.min(ranges.len());
         ranges.drain(..synced);
         Ok(())

@@ -4,14 +4,9 @@
 //! than memory, and at most the file's size. A reader can never fail a write: if a block cannot be preserved, the
 //! reader gets the error. Unlike a read transaction, the view stays valid if the database is replaced or reopened.
 
-use std::{
-    collections::BTreeMap,
-    fmt, io,
-    ops::Range,
-    path::PathBuf,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::BTreeMap, fmt, io, ops::Range, path::PathBuf, sync::Arc};
 
+use parking_lot::Mutex;
 use redb::StorageBackend;
 
 use super::files::FileSystem;
@@ -51,13 +46,9 @@ impl Frozen {
         self.len
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Preserves a range that is about to be overwritten or truncated.
     pub(crate) fn keep(&self, range: Range<u64>) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if state.failed.is_some() {
             return;
         }
@@ -105,7 +96,7 @@ impl StorageBackend for Frozen {
     }
 
     fn read(&self, start: u64, out: &mut [u8]) -> io::Result<()> {
-        let (state, end) = (self.state(), start + out.len() as u64);
+        let (state, end) = (self.state.lock(), start + out.len() as u64);
         if let Some(why) = &state.failed {
             return Err(io::Error::other(format!("snapshot aborted: cannot save overwritten pages: {why}")));
         }

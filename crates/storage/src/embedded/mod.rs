@@ -50,7 +50,7 @@ use std::{
     fmt,
     path::{Path, PathBuf},
     sync::{
-        Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard,
+        Arc,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::{Duration, SystemTime},
@@ -58,6 +58,7 @@ use std::{
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use redb::{Database, ReadTransaction, ReadableDatabase};
 use tokio::sync::{Notify, oneshot, watch};
 
@@ -309,27 +310,23 @@ impl Shared {
     }
 
     fn index(&self) -> RwLockReadGuard<'_, Index> {
-        self.index.read().unwrap_or_else(PoisonError::into_inner)
+        self.index.read()
     }
 
     fn index_mut(&self) -> RwLockWriteGuard<'_, Index> {
-        self.index.write().unwrap_or_else(PoisonError::into_inner)
+        self.index.write()
     }
 
     fn engine(&self) -> RwLockReadGuard<'_, Option<Database>> {
-        self.engine.read().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn engine_mut(&self) -> RwLockWriteGuard<'_, Option<Database>> {
-        self.engine.write().unwrap_or_else(PoisonError::into_inner)
+        self.engine.read()
     }
 
     fn memtable(&self) -> RwLockReadGuard<'_, Memtable> {
-        self.memtable.read().unwrap_or_else(PoisonError::into_inner)
+        self.memtable.read()
     }
 
     fn pending_mut(&self) -> RwLockWriteGuard<'_, Memtable> {
-        self.memtable.write().unwrap_or_else(PoisonError::into_inner)
+        self.memtable.write()
     }
 
     fn applied(&self) -> Revision {
@@ -390,7 +387,7 @@ impl Shared {
 
     /// Reopens the engine, blocking reads meanwhile.
     fn reopen(&self) -> Result<(), Error> {
-        self.reopen_into(&mut self.engine_mut())
+        self.reopen_into(&mut self.engine.write())
     }
 
     fn reopen_into(&self, engine: &mut Option<Database>) -> Result<(), Error> {
@@ -423,7 +420,7 @@ impl Shared {
     /// [`Folder::sync`] succeeds. After an error, continues with whichever file has the name, since both are complete
     /// up to the last checkpoint.
     fn replace(&self, copy: Database, unsynced: Arc<Unsynced>, path: &Path) -> Result<(), Error> {
-        let mut engine = self.engine_mut();
+        let mut engine = self.engine.write();
         match self.folder.put_in_place(path) {
             Ok(()) => {
                 self.replaced.fetch_add(1, Ordering::AcqRel);
@@ -446,7 +443,7 @@ impl Shared {
     /// Closes the engine and unlocks the directory.
     fn release(&self) {
         self.troubles.set_first(Part::Store, Error::Closed);
-        close(self.engine_mut().take());
+        close(self.engine.write().take());
         self.folder.release();
     }
 }

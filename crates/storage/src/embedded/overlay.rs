@@ -3,12 +3,9 @@
 //! This allows a snapshot, which is the file of an open database, to be opened as is. The engine writes little: it
 //! marks the file as in use, and clears the mark on close.
 
-use std::{
-    collections::BTreeMap,
-    fmt, io,
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::BTreeMap, fmt, io};
 
+use parking_lot::Mutex;
 use redb::StorageBackend;
 
 const BLOCK: u64 = 4096;
@@ -33,10 +30,6 @@ impl Overlay {
         Overlay { file, below, state: Mutex::new(State { len: below, written: BTreeMap::new() }) }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn block(&self, block: u64) -> io::Result<Vec<u8>> {
         let mut content = vec![0; BLOCK as usize];
         if (block + 1) * BLOCK <= self.below {
@@ -54,11 +47,11 @@ impl fmt::Debug for Overlay {
 
 impl StorageBackend for Overlay {
     fn len(&self) -> io::Result<u64> {
-        Ok(self.state().len)
+        Ok(self.state.lock().len)
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        let (state, end) = (self.state(), offset + out.len() as u64);
+        let (state, end) = (self.state.lock(), offset + out.len() as u64);
         if end > state.len {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
@@ -74,7 +67,7 @@ impl StorageBackend for Overlay {
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.state().len = len;
+        self.state.lock().len = len;
         Ok(())
     }
 
@@ -83,7 +76,7 @@ impl StorageBackend for Overlay {
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        let (mut state, end) = (self.state(), offset + data.len() as u64);
+        let (mut state, end) = (self.state.lock(), offset + data.len() as u64);
         for block in offset / BLOCK..end.div_ceil(BLOCK) {
             let mut content = match state.written.remove(&block) {
                 Some(content) => content,

@@ -1,11 +1,8 @@
 //! The bounded queue between the callers and the writer.
 
-use std::{
-    collections::VecDeque,
-    sync::{Condvar, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::VecDeque, time::Duration};
 
+use parking_lot::{Condvar, Mutex};
 use tokio::sync::Semaphore;
 
 use crate::Error;
@@ -59,7 +56,7 @@ impl<T: Weigh> Queue<T> {
     }
 
     fn add(&self, item: T, units: u32) -> Result<(), Error> {
-        let mut waiting = self.lock();
+        let mut waiting = self.waiting.lock();
         if waiting.closed {
             return Err(Error::Closed);
         }
@@ -75,7 +72,7 @@ impl<T: Weigh> Queue<T> {
 
     /// Returns the number of queued items.
     pub(crate) fn len(&self) -> usize {
-        self.lock().items.len()
+        self.waiting.lock().items.len()
     }
 
     /// Waits up to the duration in `gather` for its item count, then up to `timeout` (forever if `None`) for any item.
@@ -87,23 +84,20 @@ impl<T: Weigh> Queue<T> {
 
     /// Waits for `wanted` items and returns whether they arrived.
     fn wait_for(&self, wanted: usize, timeout: Option<Duration>) -> bool {
-        let mut waiting = self.lock();
+        let mut waiting = self.waiting.lock();
         waiting.wanted = wanted;
         let few = |waiting: &mut Waiting<T>| waiting.items.len() < wanted;
-        let mut waiting = match timeout {
-            Some(timeout) => {
-                let waited = self.ready.wait_timeout_while(waiting, timeout, few);
-                waited.unwrap_or_else(PoisonError::into_inner).0
-            }
-            None => self.ready.wait_while(waiting, few).unwrap_or_else(PoisonError::into_inner),
-        };
+        match timeout {
+            Some(timeout) => _ = self.ready.wait_while_for(&mut waiting, few, timeout),
+            None => self.ready.wait_while(&mut waiting, few),
+        }
         waiting.wanted = 1;
         waiting.items.len() >= wanted
     }
 
     /// Moves queued items into `into`, up to `most` items and (except for the first) `bytes` in total.
     pub(crate) fn take(&self, into: &mut Vec<T>, most: usize, bytes: usize) {
-        let mut waiting = self.lock();
+        let mut waiting = self.waiting.lock();
         let (mut taken, mut room) = (0, 0);
         while into.len() < most {
             let size = waiting.items.front().map(|(item, _)| item.bytes());
@@ -119,17 +113,13 @@ impl<T: Weigh> Queue<T> {
 
     /// Rejects new items. Queued ones can still be taken.
     pub(crate) fn close(&self) {
-        self.lock().closed = true;
+        self.waiting.lock().closed = true;
         self.room.close();
     }
 
     /// Returns whether the queue is closed.
     pub(crate) fn is_closed(&self) -> bool {
         self.room.is_closed()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Waiting<T>> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -4,10 +4,11 @@ use std::{
     collections::HashMap,
     io,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
     time::Duration,
 };
 
+use parking_lot::Mutex;
 use redb::StorageBackend;
 
 use super::{
@@ -43,12 +44,8 @@ impl Embedded {
 pub(super) struct OverlayFiles(Mutex<HashMap<PathBuf, Option<OverlayFile>>>);
 
 impl OverlayFiles {
-    fn files(&self) -> MutexGuard<'_, HashMap<PathBuf, Option<OverlayFile>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn file(&self, path: &Path) -> io::Result<OverlayFile> {
-        let mut files = self.files();
+        let mut files = self.0.lock();
         if !files.contains_key(path) {
             files.insert(path.to_owned(), Some(OverlayFile::over(path)?));
         }
@@ -63,12 +60,12 @@ impl FileSystem for OverlayFiles {
 
     fn create(&self, path: &Path) -> io::Result<Box<dyn StorageBackend>> {
         let file = OverlayFile::over(Path::new("/dev/null"))?;
-        self.files().insert(path.to_owned(), Some(file.clone()));
+        self.0.lock().insert(path.to_owned(), Some(file.clone()));
         Ok(Box::new(file))
     }
 
     fn len(&self, path: &Path) -> io::Result<Option<u64>> {
-        match self.files().get(path) {
+        match self.0.lock().get(path) {
             Some(file) => file.as_ref().map(StorageBackend::len).transpose(),
             None => LocalFiles.len(path),
         }
@@ -76,7 +73,7 @@ impl FileSystem for OverlayFiles {
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         let file = self.file(from)?;
-        self.files().extend([(from.to_owned(), None), (to.to_owned(), Some(file))]);
+        self.0.lock().extend([(from.to_owned(), None), (to.to_owned(), Some(file))]);
         Ok(())
     }
 
@@ -85,7 +82,7 @@ impl FileSystem for OverlayFiles {
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
-        self.files().insert(path.to_owned(), None);
+        self.0.lock().insert(path.to_owned(), None);
         Ok(())
     }
 

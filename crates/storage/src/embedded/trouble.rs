@@ -1,9 +1,8 @@
 //! Tracks a store's current faults by component. A component that recovers clears only its own fault.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Mutex, PoisonError},
-};
+use std::collections::BTreeMap;
+
+use parking_lot::Mutex;
 
 use crate::Error;
 
@@ -29,22 +28,22 @@ pub(crate) struct Troubles(Mutex<BTreeMap<Part, Error>>);
 impl Troubles {
     /// Records a component's failure.
     pub(crate) fn set(&self, part: Part, error: Error) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(part, error);
+        self.0.lock().insert(part, error);
     }
 
     /// Records a component's failure, unless it already has one.
     pub(crate) fn set_first(&self, part: Part, error: Error) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).entry(part).or_insert(error);
+        self.0.lock().entry(part).or_insert(error);
     }
 
     /// Marks a component as healthy.
     pub(crate) fn clear(&self, part: Part) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(&part);
+        self.0.lock().remove(&part);
     }
 
     /// Returns the most severe current failure.
     pub(crate) fn worst(&self) -> Option<(Part, Error)> {
-        let troubles = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let troubles = self.0.lock();
         troubles.first_key_value().map(|(part, error)| (*part, error.clone()))
     }
 }

@@ -2,11 +2,11 @@
 
 use std::{
     collections::VecDeque,
-    sync::{Mutex, PoisonError},
     time::{Duration, Instant, SystemTime},
 };
 
 use histograms::{HistogramVec, register};
+use parking_lot::Mutex;
 use prometheus::{Gauge, GaugeVec, HistogramOpts, IntCounterVec, IntGaugeVec, Opts, Registry, exponential_buckets};
 use reload::hash;
 
@@ -133,7 +133,7 @@ impl EncryptionMetrics {
     /// Records a KMS v1 transformation, and the share of its key cache that is in use.
     pub(super) fn arrived(&self, direction: &str, fill: f64) {
         let now = Instant::now();
-        let mut arrivals = self.arrivals.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut arrivals = self.arrivals.lock();
         let last = arrivals[usize::from(direction == TO_STORAGE)].replace(now).unwrap_or(now);
         self.arrival_seconds.with_label_values(&[direction]).observe(now.duration_since(last).as_secs_f64());
         self.cache_fill.set(fill);
@@ -142,7 +142,7 @@ impl EncryptionMetrics {
     /// Calls `record` with the key's hash, after dropping the series of the key that it displaces.
     fn with_key(&self, provider: &str, key_id: &str, record: impl FnOnce(&str)) {
         let key = [provider.to_owned(), hash(key_id.as_bytes())];
-        let mut known = self.key_ids.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.key_ids.lock();
         known.retain(|other| *other != key);
         if let Some([provider, hash]) = (known.len() == MAX_KEY_IDS).then(|| known.pop_front()).flatten() {
             // A key need not have every series.

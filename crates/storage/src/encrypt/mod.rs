@@ -47,14 +47,13 @@ pub fn broken(value: &[u8]) -> Option<&str> {
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// An encryption configuration in use.
+#[derive(boxed::ThreadSafe)]
 pub struct Encryption {
     file: PathBuf,
     allowed: EncryptionRules,
     current: ArcSwap<Loaded>,
     metrics: Arc<EncryptionMetrics>,
 }
-
-thread_safe::prove!(Encryption { file, allowed, current, metrics });
 
 struct Loaded {
     content: Vec<u8>,

@@ -1,11 +1,12 @@
 //! One resource's encryption rule: encrypts and decrypts its values and detects stale ones.
 
 use std::{
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::{
@@ -41,7 +42,7 @@ struct Failed {
 impl Failed {
     /// Counts a failure. If it may be logged, returns how many were not since the last one that was.
     fn may_log(&self, now: Instant) -> Option<usize> {
-        let mut logged = self.logged.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut logged = self.logged.lock();
         let (start, count) = logged.get_or_insert((now, 0));
         let mut suppressed = 0;
         if now.saturating_duration_since(*start) >= LOG_INTERVAL {
@@ -52,8 +53,8 @@ impl Failed {
         (*count <= MAX_LOGGED).then_some(suppressed)
     }
 
-    fn samples(&self) -> std::sync::MutexGuard<'_, Vec<(Arc<str>, Bytes)>> {
-        self.samples.lock().unwrap_or_else(PoisonError::into_inner)
+    fn samples(&self) -> parking_lot::MutexGuard<'_, Vec<(Arc<str>, Bytes)>> {
+        self.samples.lock()
     }
 }
 

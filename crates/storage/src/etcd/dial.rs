@@ -7,7 +7,7 @@ use std::{
     io,
     net::SocketAddr,
     pin::Pin,
-    sync::{Arc, Mutex, Weak},
+    sync::{Arc, Weak},
     task::{Context, Poll},
     time::Duration,
 };
@@ -17,8 +17,8 @@ use http::{Request, Response, Uri, uri};
 use hyper::client::conn::http2::{self, Builder, SendRequest};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use net::{Dial, Stream};
+use parking_lot::Mutex;
 use rustls::ClientConfig;
-use thread_safe::lock;
 use tokio::{
     net::{TcpSocket, TcpStream, UnixStream},
     sync::mpsc::{self, Sender},
@@ -81,7 +81,7 @@ impl Connection {
     /// Returns how many streams the member allows at once, which is known once it has answered a request. It is 0 if
     /// the connection is closed.
     pub(super) fn stream_limit(&self) -> usize {
-        self.driver.upgrade().map_or(0, |driver| lock(&driver).current_max_send_streams())
+        self.driver.upgrade().map_or(0, |driver| driver.lock().current_max_send_streams())
     }
 }
 
@@ -110,7 +110,7 @@ impl Dialer {
         let driver = Arc::downgrade(&running);
         tokio::spawn(async move {
             // Requests report the error.
-            let _ = poll_fn(move |context| Pin::new(&mut *lock(&running)).poll(context)).await;
+            let _ = poll_fn(move |context| Pin::new(&mut *running.lock()).poll(context)).await;
             drop(closing);
         });
         let scheme = if tls.is_some() { uri::Scheme::HTTPS } else { uri::Scheme::HTTP };

@@ -2,12 +2,13 @@
 //! restore from a snapshot, or when another cluster answers at the same address.
 
 use std::sync::{
-    Mutex, MutexGuard, OnceLock, PoisonError,
+    OnceLock,
     atomic::{AtomicU64, Ordering},
 };
 
 use bytes::Bytes;
 use etcd_client::{GetOptions, KvClient, ResponseHeader};
+use parking_lot::Mutex;
 
 use super::{
     convert::{Failure, failure, revision_of},
@@ -77,7 +78,7 @@ impl History {
 
     /// Returns the revision of the newest put seen, up to which [`History::contradiction`] verifies the history.
     pub(super) fn verifiable(&self) -> Revision {
-        self.newest()[0].as_ref().map_or(0, |put| put.revision)
+        self.newest.lock()[0].as_ref().map_or(0, |put| put.revision)
     }
 
     /// Records a response's revision, and returns it.
@@ -108,15 +109,11 @@ impl History {
     }
 
     fn keep(&self, change: Change) {
-        let mut newest = self.newest();
+        let mut newest = self.newest.lock();
         let kept = &mut newest[usize::from(change.value.is_none())];
         if kept.as_ref().is_none_or(|kept| kept.revision < change.revision) {
             *kept = Some(change);
         }
-    }
-
-    fn newest(&self) -> MutexGuard<'_, [Option<Change>; 2]> {
-        self.newest.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns how the header of a linearizable read contradicts this history, if it does. `seen` is
@@ -141,7 +138,7 @@ impl History {
         kv: &mut KvClient,
         guarantees: Guarantees,
     ) -> Result<Option<String>, Failure> {
-        let changes = self.newest().clone();
+        let changes = self.newest.lock().clone();
         for Change { key, revision, value } in changes.into_iter().flatten() {
             let then = GetOptions::new().with_revision(revision as i64);
             let (answer, is_exact) = match kv.get(&*key, Some(then)).await.map_err(failure) {

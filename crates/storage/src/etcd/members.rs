@@ -6,7 +6,7 @@ mod unlisted;
 
 use std::{
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     time::Duration,
@@ -14,6 +14,7 @@ use std::{
 
 use etcd_client::KvClient;
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
+use parking_lot::Mutex;
 use tokio::{
     sync::watch,
     time::{Instant, sleep},
@@ -133,7 +134,7 @@ impl Members {
 
     /// Returns the current history.
     pub(super) fn history(&self) -> Arc<History> {
-        self.history.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.history.lock().clone()
     }
 
     /// Returns whether several members are configured.
@@ -141,28 +142,24 @@ impl Members {
         self.addresses.len() > 1
     }
 
-    fn vote(&self) -> MutexGuard<'_, Vote> {
-        self.vote.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Records that a member cannot be asked for its cluster.
     pub(super) fn absent(&self, member: usize) {
-        self.vote().absent(member, Instant::now());
+        self.vote.lock().absent(member, Instant::now());
     }
 
     /// Records that an attempt to ask a member, which began at `asked`, has timed out.
     pub(super) fn timed_out(&self, member: usize, asked: Instant) {
-        self.vote().timed_out(member, asked, Instant::now());
+        self.vote.lock().timed_out(member, asked, Instant::now());
     }
 
     /// Returns whether this process refuses a member that a new one would use.
     pub(super) fn needs_restart(&self, member: usize) -> bool {
-        self.vote().needs_restart(member)
+        self.vote.lock().needs_restart(member)
     }
 
     /// Records the cluster of a member that may have no leader.
     pub(super) fn identify(&self, member: usize, identity: Identity) {
-        let mut vote = self.vote();
+        let mut vote = self.vote.lock();
         vote.identify(member, identity, Instant::now());
         self.evict(&vote);
     }
@@ -177,7 +174,7 @@ impl Members {
         contradiction: Option<&str>,
         asked: Instant,
     ) -> bool {
-        let mut vote = self.vote();
+        let mut vote = self.vote.lock();
         if history.epoch.is_over() {
             return false;
         }
@@ -189,7 +186,7 @@ impl Members {
             Verdict::Replace => {
                 let (endpoint, reason) = (&self.addresses[member], contradiction.unwrap_or("it has other members"));
                 tracing::warn!(%endpoint, reason, "etcd was restored or replaced, rebuilding all caches");
-                let mut current = self.history.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut current = self.history.lock();
                 history.epoch.end();
                 *current = Arc::new(History::new(revision));
                 current.saw_cluster(cluster);
@@ -201,7 +198,7 @@ impl Members {
 
     /// Returns each member's cluster and revision, if they disagree.
     pub(super) fn disagreement(&self) -> Option<String> {
-        let vote = self.vote();
+        let vote = self.vote.lock();
         vote.is_disputed().then(|| self.describe(&vote))
     }
 
@@ -220,7 +217,7 @@ impl Members {
 
     /// Returns the condition of a member that answers, but is not admitted.
     pub(super) fn unadmitted(&self) -> Condition {
-        let vote = self.vote();
+        let vote = self.vote.lock();
         if vote.stays_disputed(Instant::now()) {
             Condition::Disputed(self.describe(&vote))
         } else if vote.is_disputed() {
@@ -240,7 +237,7 @@ impl Members {
 
     /// Records a member's condition.
     pub(super) fn set(&self, member: usize, condition: Condition) {
-        self.set_under(&self.vote(), member, condition);
+        self.set_under(&self.vote.lock(), member, condition);
     }
 
     fn set_under(&self, vote: &Vote, member: usize, mut condition: Condition) {

@@ -30,7 +30,7 @@ mod write;
 use std::{
     path::PathBuf,
     sync::{
-        Arc, Mutex,
+        Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
     time::Duration,
@@ -40,8 +40,8 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use etcd_client::{GetOptions, GetResponse, SortOrder, SortTarget};
 use net::Dial;
+use parking_lot::Mutex;
 use supervisor::supervise;
-use thread_safe::lock;
 use tokio::sync::OnceCell;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
@@ -188,7 +188,7 @@ impl Etcd {
 
     /// Sets [`Store::cache_check_interval`], before any cache starts. Zero means never.
     pub fn set_cache_check_interval(&self, interval: Duration) {
-        *lock(&self.cache_check_interval) = interval;
+        *self.cache_check_interval.lock() = interval;
     }
 
     /// Waits until every member refuses connections or requests.
@@ -444,11 +444,11 @@ impl Store for Etcd {
 
     /// Caches that are read together, such as the four of RBAC, share one request.
     async fn revision(&self) -> Result<Revision, Error> {
-        let answer = lock(&self.shared.next_revision).clone();
+        let answer = self.shared.next_revision.lock().clone();
         let ask = || async {
             tokio::task::yield_now().await;
             // Whoever comes after this point must not get an answer that was asked for before.
-            *lock(&self.shared.next_revision) = Arc::default();
+            *self.shared.next_revision.lock() = Arc::default();
             Ok(self.shared.revision().await?)
         };
         answer.get_or_init(ask).await.clone()
@@ -500,7 +500,7 @@ impl Store for Etcd {
     }
 
     fn cache_check_interval(&self) -> Option<Duration> {
-        Some(*lock(&self.cache_check_interval)).filter(|interval| !interval.is_zero())
+        Some(*self.cache_check_interval.lock()).filter(|interval| !interval.is_zero())
     }
 
     fn epoch(&self) -> Epoch {

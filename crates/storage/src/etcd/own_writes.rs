@@ -1,10 +1,9 @@
 //! This client's recent writes. Each changed one known key, so a watch of other keys can skip its revision without
 //! asking etcd, which is costly where progress is not [`Exact`](crate::Progress::Exact).
 
-use std::{
-    collections::BTreeMap,
-    sync::{Mutex, MutexGuard, PoisonError},
-};
+use std::collections::BTreeMap;
+
+use parking_lot::Mutex;
 
 use crate::Revision;
 
@@ -18,7 +17,7 @@ pub(super) struct OwnWrites(Mutex<BTreeMap<Revision, Box<str>>>);
 impl OwnWrites {
     /// Records a write that changed nothing but this key.
     pub(super) fn record(&self, revision: Revision, key: &str) {
-        let mut writes = self.writes();
+        let mut writes = self.0.lock();
         writes.insert(revision, key.into());
         if writes.len() > KEPT {
             writes.pop_first();
@@ -27,28 +26,24 @@ impl OwnWrites {
 
     /// Returns the revision up to which all writes after `after` are this client's.
     pub(super) fn unbroken(&self, after: Revision) -> Revision {
-        let writes = self.writes();
+        let writes = self.0.lock();
         let later = writes.range(after + 1..).zip(after + 1..);
         later.take_while(|((revision, _), next)| **revision == *next).last().map_or(after, |(_, last)| last)
     }
 
     /// Returns the revision before the first write under `prefix` after `after`, or [`Revision::MAX`] if there is none.
     pub(super) fn before_next(&self, prefix: &str, after: Revision) -> Revision {
-        let writes = self.writes();
+        let writes = self.0.lock();
         let next = writes.range(after + 1..).find(|(_, key)| key.starts_with(prefix));
         next.map_or(Revision::MAX, |(revision, _)| revision - 1)
     }
 
     /// Returns the revision up to which no key under `prefix` has changed since `after`, as far as these writes tell.
     pub(super) fn unchanged(&self, prefix: &str, after: Revision) -> Revision {
-        let writes = self.writes();
+        let writes = self.0.lock();
         let later = writes.range(after + 1..).zip(after + 1..);
         let others = later.take_while(|((revision, key), next)| **revision == *next && !key.starts_with(prefix));
         others.last().map_or(after, |(_, last)| last)
-    }
-
-    fn writes(&self) -> MutexGuard<'_, BTreeMap<Revision, Box<str>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

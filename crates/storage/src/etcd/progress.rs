@@ -9,7 +9,7 @@ use std::{
 };
 
 use etcd_client::Client;
-use thread_safe::WeakMap;
+use supervisor::WeakMap;
 use tokio::{sync::Notify, time::Instant};
 
 use super::convert::{Failure, failure};

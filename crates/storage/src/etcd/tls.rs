@@ -3,9 +3,10 @@
 use std::{
     fmt,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
 };
 
+use parking_lot::Mutex;
 use reload::Watched;
 use rustls::{
     ClientConfig,
@@ -55,7 +56,7 @@ impl Tls {
 
     /// Returns the configuration with the latest usable files. It is the same pointer until they change.
     pub(super) fn config(&self) -> Arc<ClientConfig> {
-        let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.current.lock();
         let (roots, identity) = (self.roots.current(), self.identity.as_ref().map(Watched::current));
         let is_same_identity = identity.as_ref().map(Arc::as_ptr) == current.identity.as_ref().map(Arc::as_ptr);
         if !(is_same_identity && Arc::ptr_eq(&roots, &current.roots)) {
@@ -112,6 +113,6 @@ mod tests {
             !Arc::ptr_eq(&first, &tls.config())
         };
         assert!((0..6000).any(has_changed));
-        assert_eq!(tls.current.lock().expect("no panic").roots.subjects().count(), 2);
+        assert_eq!(tls.current.lock().roots.subjects().count(), 2);
     }
 }

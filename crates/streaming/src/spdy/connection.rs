@@ -1,12 +1,9 @@
 //! A connection: its streams, and the two tasks that read and write its frames.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use bytes::{Bytes, BytesMut};
+use parking_lot::Mutex;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     sync::{Notify, mpsc, oneshot},
@@ -108,7 +105,7 @@ impl Connection {
     /// The connection is closed.
     pub async fn ping(&self) -> Result<(), SpdyError> {
         let answered = {
-            let mut ping = self.shared.ping.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut ping = self.shared.ping.lock();
             let id = if ping.last == 0 || ping.last > 0x7fff_fffd {
                 u32::from(self.shared.is_server) + 1
             } else {
@@ -179,8 +176,8 @@ struct Entry {
 }
 
 impl Shared {
-    fn streams(&self) -> std::sync::MutexGuard<'_, Streams> {
-        self.streams.lock().unwrap_or_else(PoisonError::into_inner)
+    fn streams(&self) -> parking_lot::MutexGuard<'_, Streams> {
+        self.streams.lock()
     }
 
     /// Queues an item for sending.
@@ -267,7 +264,7 @@ pub(super) struct Control {
 impl Control {
     /// Queues frames, or drops them if the queue is full.
     fn push(&self, frame: impl FnOnce(&mut BytesMut)) {
-        let mut frames = self.frames.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut frames = self.frames.lock();
         if frames.len() < CONTROL {
             frame(&mut frames);
         }
@@ -276,7 +273,7 @@ impl Control {
     }
 
     pub(super) fn take(&self) -> BytesMut {
-        std::mem::take(&mut self.frames.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut self.frames.lock())
     }
 
     pub(super) async fn changed(&self) {
@@ -342,7 +339,7 @@ async fn handle(event: Event, opened: &mpsc::Sender<Stream>, shared: &Arc<Shared
             }
         }
         Event::Ping(id) if (id % 2 == 0) == shared.is_server => {
-            let mut ping = shared.ping.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut ping = shared.ping.lock();
             if ping.last == id
                 && let Some(answer) = ping.answer.take()
             {

@@ -1,10 +1,8 @@
 //! Tracks the time of the last read or write.
 
-use std::{
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};
 
 /// The time of the last read or write. Clones share state.
@@ -20,13 +18,13 @@ impl Default for Idle {
 impl Idle {
     /// Records activity.
     pub(crate) fn touch(&self) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now();
+        *self.0.lock() = Instant::now();
     }
 
     /// Waits until there has been no activity for the given duration.
     pub async fn lasted(&self, patience: Duration) {
         loop {
-            let until = *self.0.lock().unwrap_or_else(PoisonError::into_inner) + patience;
+            let until = *self.0.lock() + patience;
             if until <= Instant::now() {
                 return;
             }

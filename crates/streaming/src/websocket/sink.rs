@@ -1,11 +1,9 @@
 //! Writes frames to a client sequentially.
 
-use std::{
-    io,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{io, sync::Arc};
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tokio::{
     io::{AsyncWrite, AsyncWriteExt as _, BufWriter},
     sync::{Notify, mpsc},
@@ -95,7 +93,7 @@ impl WebSocketSink {
 
     /// Responds to a ping. If several are pending, only the last gets a pong (RFC 6455, 5.5.3).
     pub(super) fn pong(&self, bytes: Bytes) {
-        *self.pong.bytes.lock().unwrap_or_else(PoisonError::into_inner) = Some(bytes);
+        *self.pong.bytes.lock() = Some(bytes);
         self.pong.notify.notify_one();
     }
 }
@@ -114,7 +112,7 @@ async fn write<W: AsyncWrite + Unpin>(
             next = waiting.recv() => Some(next),
         };
         idle.touch();
-        let pinged = pong.bytes.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let pinged = pong.bytes.lock().take();
         if let Some(bytes) = pinged {
             frame(&mut io, PONG, &[], &bytes).await?;
         }

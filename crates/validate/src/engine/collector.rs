@@ -3,7 +3,7 @@
 use std::{
     future::poll_fn,
     pin::{Pin, pin},
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::Arc,
 };
 
 use apimachinery::{
@@ -12,6 +12,7 @@ use apimachinery::{
 };
 use auth::User;
 use generic_server::{async_trait, audit};
+use parking_lot::Mutex;
 use registry::{
     admission::{Admission, Attributes, Operation, OperationOptions, Steps},
     options::WriteOptions,
@@ -69,7 +70,7 @@ impl Collector {
             (name, Arc::new(Wrapped { name, plugin, collector: self.clone() }))
         };
         let mut plugins: Plugins = plugins.into_iter().map(wrap).collect();
-        self.state().reviewers = plugins.iter().filter(|(name, _)| REVIEWERS.contains(name)).cloned().collect();
+        self.0.lock().reviewers = plugins.iter().filter(|(name, _)| REVIEWERS.contains(name)).cloned().collect();
         plugins.push(("Conclusion", Arc::new(Conclusion(self.clone()))));
         plugins
     }
@@ -77,20 +78,16 @@ impl Collector {
     /// Leaves objects their managedFields, for policies that may read them. They are otherwise dropped, because nothing
     /// else needs them and they are as large as the rest.
     pub fn keep_managed_fields(&self) {
-        self.state().keeps_managed_fields = true;
+        self.0.lock().keeps_managed_fields = true;
     }
 
     /// Lets go of the plugins, which hold the collector in turn.
     pub(super) fn release(&self) {
-        self.state().reviewers.clear();
+        self.0.lock().reviewers.clear();
     }
 
     pub(super) fn keeps_managed_fields(&self) -> bool {
-        self.state().keeps_managed_fields
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().keeps_managed_fields
     }
 
     /// Runs a write by this user. One that is not judged is mutated, but never refused.
@@ -101,12 +98,12 @@ impl Collector {
         mut write: Pin<&mut impl Future<Output = T>>,
     ) -> (T, Notes) {
         let recorder = {
-            let mut state = self.state();
+            let mut state = self.0.lock();
             (state.user, state.is_judged) = (Some(user.clone()), is_judged);
             state.notes.recorder.clone()
         };
         let result = poll_fn(|context| recorder.during(|| write.as_mut().poll(context))).await;
-        let mut state = self.state();
+        let mut state = self.0.lock();
         state.user = None;
         (result, std::mem::take(&mut state.notes))
     }
@@ -127,7 +124,7 @@ impl Collector {
             old,
             rounds: Default::default(),
         };
-        let reviewers = self.state().reviewers.clone();
+        let reviewers = self.0.lock().reviewers.clone();
         let review = async {
             for (_, plugin) in reviewers {
                 // A wrapped plugin notes its refusal, and returns none.
@@ -142,16 +139,16 @@ impl Collector {
 
     /// Returns whether a write is judged, or `None` if it is the server's own.
     fn is_judged(&self, a: &Attributes<'_>) -> Option<bool> {
-        let state = self.state();
+        let state = self.0.lock();
         state.user.as_deref().is_some_and(|user| std::ptr::eq(user, a.user)).then_some(state.is_judged)
     }
 
     fn has_refusals(&self) -> bool {
-        !self.state().notes.refusals.is_empty()
+        !self.0.lock().notes.refusals.is_empty()
     }
 
     fn note(&self, plugin: &'static str, result: Result<(), Status>, warnings: Vec<String>) {
-        let notes = &mut self.state().notes;
+        let notes = &mut self.0.lock().notes;
         notes.refusals.extend(result.err().map(|status| (plugin, status)));
         notes.warnings.extend(warnings.into_iter().map(|warning| (plugin, warning)));
     }
@@ -212,18 +209,18 @@ impl Admission for Conclusion {
     }
 
     async fn mutate(&self, a: &Attributes<'_>, object: &mut Value, _: &mut Vec<String>) -> Result<(), Status> {
-        if !self.0.state().keeps_managed_fields {
+        if !self.0.0.lock().keeps_managed_fields {
             object.remove_at(&["metadata", "managedFields"]);
         }
         if self.0.is_judged(a).is_some() {
-            self.0.state().notes.object = Some(object.clone());
+            self.0.0.lock().notes.object = Some(object.clone());
         }
         Ok(())
     }
 
     async fn validate(&self, a: &Attributes<'_>, object: &Value, _: &mut Vec<String>) -> Result<(), Status> {
         let Some(is_judged) = self.0.is_judged(a) else { return Ok(()) };
-        let notes = &mut self.0.state().notes;
+        let notes = &mut self.0.0.lock().notes;
         (notes.object, notes.is_complete) = (Some(object.clone()), true);
         if is_judged && !notes.refusals.is_empty() {
             return Err(Status::new(403, REFUSED, ""));

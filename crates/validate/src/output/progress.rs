@@ -2,9 +2,10 @@
 
 use std::{
     io::{self, Write},
-    sync::{Mutex, PoisonError},
     time::{Duration, Instant},
 };
+
+use parking_lot::Mutex;
 
 /// How long a run takes before it shows progress.
 const DELAY: Duration = Duration::from_millis(500);
@@ -32,7 +33,7 @@ impl Progress {
     /// Notes that `done` of `total` documents are checked.
     pub fn show(&self, done: usize, total: usize) {
         let Some(state) = &self.0 else { return };
-        let (mut state, now) = (state.lock().unwrap_or_else(PoisonError::into_inner), Instant::now());
+        let (mut state, now) = (state.lock(), Instant::now());
         if now >= state.due {
             *state = State { due: now + INTERVAL, is_shown: true };
             // Progress is not worth an error.
@@ -49,7 +50,7 @@ impl Default for Progress {
 
 impl Drop for Progress {
     fn drop(&mut self) {
-        if self.0.as_mut().is_some_and(|state| state.get_mut().is_ok_and(|state| state.is_shown)) {
+        if self.0.as_mut().is_some_and(|state| state.get_mut().is_shown) {
             let _ = io::stderr().write_all(ERASE.as_bytes());
         }
     }

@@ -10,7 +10,7 @@ use std::{
     path::{Component, Path, PathBuf},
     process::Command,
     sync::{
-        Arc, Mutex, OnceLock, PoisonError,
+        Arc, OnceLock,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
 };
@@ -21,6 +21,7 @@ use apimachinery::{
     fields::{flag, text},
 };
 use flate2::read::MultiGzDecoder;
+use parking_lot::Mutex;
 
 use super::{
     chart_copy::{MAX_BYTES, MAX_FILES},
@@ -196,7 +197,7 @@ impl RemoteCharts {
 
     /// Returns a chart's directory.
     pub(super) fn get(&self, renderer: Renderer<'_>, chart: &RemoteChart) -> Result<PathBuf, Unavailable> {
-        let slot = self.charts.lock().unwrap_or_else(PoisonError::into_inner).entry(chart.key()).or_default().clone();
+        let slot = self.charts.lock().entry(chart.key()).or_default().clone();
         let unavailable = |error: &io::Error| Unavailable {
             chart: redact_urls(&chart.address()),
             reason: redact_urls(&error.to_string()),

@@ -8,10 +8,9 @@ use std::{
     process::Command,
 };
 
-use sandbox::Sandbox;
-
 use super::chart_copy::MAX_BYTES;
 use crate::{
+    crate::sandbox::Sandbox,
     boundary::Boundary,
     git,
     program::{self, Failure},
@@ -144,11 +143,12 @@ impl Renderer<'_> {
 
 /// Returns a sandbox with only the system's programs and a scratch directory.
 fn bare_sandbox(scratch: &Path) -> Sandbox {
-    let mut sandbox = Sandbox::default();
-    sandbox.writable = vec![scratch.to_owned(), "/dev/null".into()];
-    sandbox.readable = SYSTEM.map(PathBuf::from).into();
-    sandbox.readable.extend(["helm", "kubectl", "kustomize"].into_iter().filter_map(program::find));
-    sandbox.max_memory = Some(MAX_MEMORY);
-    sandbox.max_file_size = Some(MAX_BYTES);
-    sandbox
+    let programs = ["helm", "kubectl", "kustomize"].into_iter().filter_map(program::find);
+    Sandbox {
+        writable: vec![scratch.to_owned(), "/dev/null".into()],
+        readable: SYSTEM.into_iter().map(PathBuf::from).chain(programs).collect(),
+        max_memory: Some(MAX_MEMORY),
+        max_file_size: Some(MAX_BYTES),
+        ..Sandbox::default()
+    }
 }

@@ -5,7 +5,6 @@ mod found;
 use std::{
     collections::{BTreeMap, HashSet},
     path::{Path, PathBuf},
-    sync::{Mutex, PoisonError},
 };
 
 use apimachinery::{
@@ -13,6 +12,7 @@ use apimachinery::{
     codec::{text, yaml},
     json,
 };
+use parking_lot::Mutex;
 use serde::Deserialize;
 
 use crate::{
@@ -202,7 +202,7 @@ impl Exception {
         ];
         let is_match = parts.iter().all(|(wanted, found)| wanted.as_deref().is_none_or(|wanted| wanted == *found));
         if is_match {
-            let mut removed = self.removed.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut removed = self.removed.lock();
             removed.insert((origin, finding.field.clone(), finding.message.clone()));
         }
         is_match
@@ -210,6 +210,6 @@ impl Exception {
 
     /// Returns the findings that it has accepted, and forgets them.
     pub(crate) fn take_removed(&self) -> HashSet<Removed> {
-        std::mem::take(&mut self.removed.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut self.removed.lock())
     }
 }

@@ -13,12 +13,12 @@ use std::{
     collections::BTreeMap,
     hash::{DefaultHasher, Hash as _, Hasher as _},
     path::{Path, PathBuf},
-    sync::{Mutex, PoisonError},
 };
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 pub use files::{FileError, authorities_of, key_pair_of};
 pub use keys::PrivateKey;
+use parking_lot::Mutex;
 use rustls_pki_types::CertificateDer;
 
 use self::scan::{Block, Section};
@@ -127,7 +127,7 @@ impl Pem {
     /// Logs a warning for each block that has not been used, unless this content of the file was reported before.
     pub fn warn(&self, flag: Option<&str>, path: &Path) {
         static REPORTED: Mutex<BTreeMap<PathBuf, u64>> = Mutex::new(BTreeMap::new());
-        let before = REPORTED.lock().unwrap_or_else(PoisonError::into_inner).insert(path.to_owned(), self.version);
+        let before = REPORTED.lock().insert(path.to_owned(), self.version);
         if before == Some(self.version) {
             return;
         }

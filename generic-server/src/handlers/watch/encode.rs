@@ -12,7 +12,7 @@ use apimachinery::meta::status::Status;
 use bytes::Bytes;
 use registry::Lister;
 use storage::cache::{EventType, FormId, Object, WatchEvent};
-use thread_safe::WeakMap;
+use supervisor::WeakMap;
 use tokio::sync::OnceCell;
 use tokio_util::task::AbortOnDropHandle;
 

@@ -3,7 +3,7 @@
 
 use std::{
     mem,
-    sync::{Arc, Mutex, Weak},
+    sync::{Arc, Weak},
     task::Waker,
     time::Duration,
 };
@@ -13,8 +13,8 @@ use futures_util::{
     StreamExt as _,
     stream::{self, BoxStream},
 };
+use parking_lot::Mutex;
 use supervisor::propagate;
-use thread_safe::lock;
 use tokio::time::sleep;
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
@@ -37,7 +37,7 @@ pub(super) fn guard(
     let task = AbortOnDropHandle::new(tokio::spawn(end_when_replaced(Arc::downgrade(&shared), is_replaced, end)));
     stream::poll_fn(move |cx| {
         let _ = &task;
-        let mut shared = lock(&shared);
+        let mut shared = shared.lock();
         shared.waker.clone_from(cx.waker());
         shared.events.poll_next_unpin(cx)
     })
@@ -51,7 +51,7 @@ async fn end_when_replaced(shared: Weak<Mutex<Shared>>, is_replaced: impl Fn() -
     sleep(GRACE).await;
     end.cancel();
     let Some(shared) = shared.upgrade() else { return };
-    let mut shared = lock(&shared);
+    let mut shared = shared.lock();
     let last = tokio::spawn(mem::replace(&mut shared.events, stream::empty().boxed()).collect::<Vec<_>>());
     shared.events = stream::once(last).flat_map(|last| stream::iter(propagate(last).unwrap_or_default())).boxed();
     shared.waker.wake_by_ref();

@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
-    sync::{Arc, Mutex, OnceLock, PoisonError},
+    sync::{Arc, OnceLock},
 };
 
 use apimachinery::{
@@ -14,6 +14,7 @@ use apimachinery::{
 };
 use bytes::Bytes;
 use imbl::OrdMap;
+use parking_lot::Mutex;
 
 use crate::{
     body::Piece,
@@ -379,7 +380,7 @@ impl Shared {
 
     /// Returns these definitions, encoded to precede all others.
     fn first(&self, flavor: Flavor, encoding: Encoding, ids: BTreeSet<TypeId>) -> Vec<Arc<Piece>> {
-        let mut kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut kept = self.kept.lock();
         let key = (flavor, encoding, ids.into_iter().collect::<Vec<_>>());
         if let Some(pieces) = kept.get(&key) {
             return pieces.clone();

@@ -1,13 +1,12 @@
 //! Tests of who may impersonate whom, and the resulting messages.
 
-use std::sync::Mutex;
-
 use apimachinery::{
     Str,
     request::{Query, RequestInfo, resolve},
 };
 use async_trait::async_trait;
 use auth::{Attributes, Decision};
+use parking_lot::Mutex;
 
 use super::*;
 
@@ -40,7 +39,7 @@ impl Authorizer for Allow {
         }
         let decision =
             if self.allowed.contains(&text.as_str()) { Decision::allow("") } else { Decision::no_opinion("because") };
-        self.asked.lock().expect("not poisoned").push(text);
+        self.asked.lock().push(text);
         decision
     }
 }
@@ -62,7 +61,7 @@ async fn attempt(
 ) -> (Result<(Mode, User), Status>, Vec<String>) {
     let authorizer = Allow { allowed: allowed.to_vec(), asked: Mutex::default() };
     let outcome = impersonation.find(&authorizer, requestor, info, wanted).await;
-    (outcome, authorizer.asked.into_inner().expect("not poisoned"))
+    (outcome, authorizer.asked.into_inner())
 }
 
 fn impersonation(constrained: bool) -> Impersonation {

@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, atomic::Ordering::Relaxed},
+    sync::{Arc, atomic::Ordering::Relaxed},
     time::{Duration, Instant},
 };
 
@@ -11,9 +11,9 @@ use apimachinery::codec::protobuf::{self, MAGIC};
 use bytes::{Buf as _, Bytes, BytesMut};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use http::StatusCode;
+use parking_lot::Mutex;
 use prost::{Message as _, decode_length_delimiter};
 use serde_json::Value;
-use thread_safe::lock;
 use tokio::time::sleep;
 
 use crate::{
@@ -85,14 +85,14 @@ impl Informers {
         let deadline = Instant::now() + TIMEOUT / 2;
         let compare = async |(collection, states): (&String, &Vec<Arc<Mutex<Versions>>>)| loop {
             let listed = list(admin, collection).await?;
-            let wrong = states.iter().filter(|state| *lock(state) != listed).count();
+            let wrong = states.iter().filter(|state| *state.lock() != listed).count();
             if wrong == 0 || Instant::now() > deadline {
                 return anyhow::Ok(wrong);
             }
             sleep(Duration::from_secs(1)).await;
         };
         let wrong: Vec<usize> = stream::iter(&self.states).map(compare).buffer_unordered(64).try_collect().await?;
-        Ok((wrong.into_iter().sum(), self.states.values().flatten().filter(|state| !lock(state).is_empty()).count()))
+        Ok((wrong.into_iter().sum(), self.states.values().flatten().filter(|state| !state.lock().is_empty()).count()))
     }
 }
 
@@ -133,7 +133,7 @@ impl Informer {
         let body = watch::open(&self.client, &self.collection, &self.start).await?;
         let mut events = Events { body, lines: BytesMut::new() };
         if self.start == Start::Objects {
-            lock(&self.state).clear();
+            self.state.lock().clear();
         }
         loop {
             let is_listing = self.start == Start::Objects;
@@ -144,8 +144,8 @@ impl Informer {
             let Metadata { uid, resource_version } = event.metadata;
             match event.kind.as_str() {
                 "BOOKMARK" => None,
-                "DELETED" => lock(&self.state).remove(&uid),
-                _ => lock(&self.state).insert(uid, resource_version.clone()),
+                "DELETED" => self.state.lock().remove(&uid),
+                _ => self.state.lock().insert(uid, resource_version.clone()),
             };
             if !is_listing || event.ends_list {
                 self.start = Start::At(resource_version);

@@ -1,11 +1,9 @@
 //! This server's writes that may be charged to a quota and are not stored yet. A recount would miss their objects.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-};
+use std::{collections::BTreeMap, sync::Arc};
 
 use apimachinery::Str;
+use parking_lot::{Mutex, MutexGuard};
 use server_local::ServerLocal;
 use tokio::sync::watch;
 
@@ -30,7 +28,7 @@ impl InFlight {
     }
 
     fn lock(&self) -> MutexGuard<'_, Writes> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     pub(super) fn begin(&self, namespace: &str) -> Guard {

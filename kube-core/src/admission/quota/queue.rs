@@ -1,15 +1,13 @@
 //! Queues writes awaiting quota. Writes in a namespace are evaluated as a batch, and its quotas are updated once per
 //! batch.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{collections::HashMap, sync::Arc};
 
 use apimachinery::{
     Str, Value,
     meta::{MetaMut, Quantity, refusal::CauseRecorder, status::Status},
 };
+use parking_lot::Mutex;
 use registry::Registry;
 use tokio::sync::oneshot;
 
@@ -67,7 +65,7 @@ impl Queue {
 
     /// Queues a write and starts evaluating its namespace if it is idle.
     fn enter(&self, namespace: &str, waiter: Waiter) {
-        let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut waiting = self.waiting.lock();
         if let Some(others) = waiting.get_mut(namespace) {
             return others.push(waiter);
         }
@@ -91,7 +89,7 @@ struct Turn {
 impl Turn {
     /// Takes the current waiters. Ends the turn if there are none.
     fn next(&self) -> Option<Vec<Waiter>> {
-        let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut waiting = self.waiting.lock();
         match waiting.get_mut(&self.namespace).map(std::mem::take) {
             Some(waiters) if !waiters.is_empty() => Some(waiters),
             _ => {
@@ -106,7 +104,7 @@ impl Turn {
 impl Drop for Turn {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            self.waiting.lock().unwrap_or_else(PoisonError::into_inner).remove(&self.namespace);
+            self.waiting.lock().remove(&self.namespace);
         }
     }
 }

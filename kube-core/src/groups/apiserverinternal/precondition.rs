@@ -4,7 +4,7 @@
 use std::{
     collections::HashMap,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
 };
@@ -20,6 +20,7 @@ use generic_server::{
     request::Request,
     response::Response,
 };
+use parking_lot::Mutex;
 use registry::resource::Resource;
 
 /// The progress of publishing the storage versions.
@@ -37,7 +38,7 @@ impl Precondition {
 
     /// Records an attempt to publish a StorageVersion. One success is enough.
     pub(super) fn record(&self, name: String, result: Result<(), String>) {
-        let mut attempts = self.attempts.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut attempts = self.attempts.lock();
         if attempts.get(&name) != Some(&Ok(())) {
             attempts.insert(name, result);
         }
@@ -57,7 +58,7 @@ impl VersionEndpoints for Precondition {
         }
         let entry = self.tables.0.iter().find_map(|table| table.load().get(info.gvr()).cloned())?;
         let row = Some(&entry.row).filter(|row| row.built_in && row.is_stored())?;
-        let error = match self.attempts.lock().unwrap_or_else(PoisonError::into_inner).get(&name_of(row)) {
+        let error = match self.attempts.lock().get(&name_of(row)) {
             Some(Ok(())) => return None,
             Some(Err(error)) => error.clone(),
             None => "<nil>".to_owned(),

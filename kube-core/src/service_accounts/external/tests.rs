@@ -5,7 +5,7 @@ use std::{
     future::Future,
     path::{Path, PathBuf},
     pin::Pin,
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
 };
 
 use apimachinery::object;
@@ -15,6 +15,7 @@ use aws_lc_rs::{
     signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair as _},
 };
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use parking_lot::Mutex;
 use tokio::net::UnixListener;
 use tonic::{Request, Response, body::Body};
 
@@ -29,10 +30,6 @@ struct State {
 }
 
 type Shared = Arc<Mutex<State>>;
-
-fn lock(state: &Shared) -> std::sync::MutexGuard<'_, State> {
-    state.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 fn key(id: &str, excluded: bool) -> (String, EcdsaKeyPair, bool) {
     (id.to_owned(), EcdsaKeyPair::generate(&ECDSA_P256_SHA256_FIXED_SIGNING).expect("a key"), excluded)
@@ -72,7 +69,7 @@ async fn answer(
     Ok(match request.uri().path() {
         "/v1.ExternalJWTSigner/Metadata" => {
             let service = tower::service_fn(move |_: Request<MetadataRequest>| {
-                now_is(Ok(MetadataResponse { max_token_expiration_seconds: lock(&state).max_expiration }))
+                now_is(Ok(MetadataResponse { max_token_expiration_seconds: state.lock().max_expiration }))
             });
             tonic::server::Grpc::new(tonic_prost::ProstCodec::default()).unary(service, request).await
         }
@@ -90,7 +87,7 @@ async fn answer(
 }
 
 fn keys(state: &Shared) -> FetchKeysResponse {
-    let mut state = lock(state);
+    let mut state = state.lock();
     state.fetches += 1;
     let keys = state.keys.iter().map(|(id, pair, excluded)| {
         let der = AsDer::<PublicKeyX509Der<'_>>::as_der(pair.public_key()).expect("a key");
@@ -101,7 +98,7 @@ fn keys(state: &Shared) -> FetchKeysResponse {
 }
 
 fn sign(state: &Shared, asked: &SignRequest) -> SignResponse {
-    let state = lock(state);
+    let state = state.lock();
     let header = BASE64.encode(&state.header);
     let id = read_header(&header).unwrap_or_default();
     let pair = state.keys.iter().find(|(known, ..)| *known == id).map_or(&state.keys[0].1, |(_, pair, _)| pair);
@@ -138,22 +135,22 @@ async fn a_token_is_signed_by_the_signer_and_checked_by_its_keys() {
     let token = Token::parse(&text).expect("a token");
     assert_eq!((token.key_id(), token.claims.str_at(&["sub"])), ("k", Some("me")));
     assert_eq!(signer.check_signature(&token).await, Ok(()));
-    assert_eq!(lock(&state).fetches, 1);
+    assert_eq!(state.lock().fetches, 1);
 
     // An unknown key triggers a fetch.
-    lock(&state).keys.push(key("new", false));
-    lock(&state).header = r#"{"alg":"ES256","kid":"new","typ":"JWT"}"#.to_owned();
+    state.lock().keys.push(key("new", false));
+    state.lock().header = r#"{"alg":"ES256","kid":"new","typ":"JWT"}"#.to_owned();
     let text = signer.sign(&object! {}).await.expect("signed");
     assert_eq!(signer.check_signature(&Token::parse(&text).expect("a token")).await, Ok(()));
-    assert_eq!(lock(&state).fetches, 2);
+    assert_eq!(state.lock().fetches, 2);
 
-    lock(&state).keys.retain(|(id, ..)| id == "k");
+    state.lock().keys.retain(|(id, ..)| id == "k");
     let unknown = format!("{}.e30.AAAA", BASE64.encode(r#"{"alg":"ES256","kid":"other"}"#));
     let unknown = Token::parse(&unknown).expect("a token");
     for _ in 0..100 {
         assert_eq!(signer.check_signature(&unknown).await, Err(NO_KEYS));
     }
-    let fetches = lock(&state).fetches;
+    let fetches = state.lock().fetches;
     assert!(fetches < 40, "{fetches}: strangers do not keep the signer busy");
     let gone = Token::parse(&text).expect("a token");
     assert_eq!(signer.check_signature(&gone).await, Err(NO_KEYS), "a key that is gone");
@@ -165,7 +162,7 @@ async fn only_withdrawals_change_the_generation() {
     let state = serve(&path);
     let signer = connect(&path).await.expect("it is there");
     let after = async |change: fn(&mut State)| {
-        change(&mut lock(&state));
+        change(&mut state.lock());
         signer.sync().await.expect("fetched");
         signer.generation()
     };
@@ -180,7 +177,7 @@ async fn only_withdrawals_change_the_generation() {
 async fn what_the_signer_must_not_say_makes_no_token() {
     let (_dir, path) = socket();
     let state = serve(&path);
-    lock(&state).keys.push(key("old", true));
+    state.lock().keys.push(key("old", true));
     let signer = connect(&path).await.expect("it is there");
     let published: Vec<_> =
         signer.current().keys.iter().map(|(key, excluded)| (key.id.to_string(), *excluded)).collect();
@@ -193,7 +190,7 @@ async fn what_the_signer_must_not_say_makes_no_token() {
         (r#"{"alg":"HS256","kid":"k","typ":"JWT"}"#, "while validating header: bad signing algorithm \"HS256\""),
         (r#"{"alg":"ES256","typ":"JWT"}"#, "while validating header: key id missing"),
     ] {
-        lock(&state).header = header.to_owned();
+        state.lock().header = header.to_owned();
         assert_eq!(signer.sign(&object! {}).await, Err(expect.to_owned()));
     }
 }
@@ -202,7 +199,7 @@ async fn what_the_signer_must_not_say_makes_no_token() {
 async fn a_signer_whose_tokens_are_too_short_lived_is_refused() {
     let (_dir, path) = socket();
     let state = serve(&path);
-    lock(&state).max_expiration = 599;
+    state.lock().max_expiration = 599;
     let why = connect(&path).await.map(|_| ()).expect_err("too short");
     assert_eq!(why, "max token life supported by external-jwt-signer (599s) is less than acceptable (min 600s)");
 }

@@ -1,10 +1,7 @@
 //! The output of local programs. `run-as` sends it here, so the server reads no file and dials nothing for it, and the
 //! log of a crash outlives `run-as`.
 
-use std::{
-    collections::VecDeque,
-    sync::{Mutex, PoisonError},
-};
+use std::collections::VecDeque;
 
 use apimachinery::meta::{Timestamp, status::Status};
 use async_trait::async_trait;
@@ -16,6 +13,7 @@ use generic_server::{
     response::{self, Response},
 };
 use http::{Method, StatusCode};
+use parking_lot::Mutex;
 use server_local::ServerLocal;
 
 /// The number of logs that are kept. The one that was written to longest ago goes first.
@@ -75,7 +73,7 @@ impl Endpoint for LocalLogs {
             return Err(Status::bad_request("the parameters namespace and id are required"));
         };
         let logs = LOGS.get();
-        let mut logs = logs.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut logs = logs.lock();
         let known = logs.iter().position(|log| log.namespace == namespace && log.id == id);
         let new = || Log { namespace: namespace.to_owned(), id: id.to_owned(), ..Log::default() };
         let mut log = known.and_then(|index| logs.remove(index)).unwrap_or_else(new);
@@ -89,7 +87,7 @@ impl Endpoint for LocalLogs {
 /// Returns a log's lines from the number `next` on, and moves that past them.
 pub(super) fn read(namespace: &str, id: &str, next: &mut usize) -> Vec<Line> {
     let logs = LOGS.get();
-    let logs = logs.lock().unwrap_or_else(PoisonError::into_inner);
+    let logs = logs.lock();
     let Some(log) = logs.iter().find(|log| log.namespace == namespace && log.id == id) else {
         *next = 0;
         return Vec::new();

@@ -2,8 +2,10 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{LazyLock, OnceLock, PoisonError, RwLock},
+    sync::{LazyLock, OnceLock},
 };
+
+use parking_lot::RwLock;
 
 use super::{
     ProtoError,
@@ -185,11 +187,11 @@ impl Target {
                 plan.as_ref()
             }
             Target::Message(name) => {
-                if let Some(plan) = MESSAGE_PLANS.read().unwrap_or_else(PoisonError::into_inner).get(name) {
+                if let Some(plan) = MESSAGE_PLANS.read().get(name) {
                     return Some(plan);
                 }
                 let plan: &'static Plan = Box::leak(Box::new(make_bare(builtin::message(name)?)));
-                let mut plans = MESSAGE_PLANS.write().unwrap_or_else(PoisonError::into_inner);
+                let mut plans = MESSAGE_PLANS.write();
                 Some(plans.entry(name).or_insert(plan))
             }
         }

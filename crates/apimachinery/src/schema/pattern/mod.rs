@@ -11,11 +11,11 @@ pub(crate) mod program;
 
 use std::{
     fmt,
-    sync::{Arc, Mutex, OnceLock, Weak},
+    sync::{Arc, OnceLock, Weak},
 };
 
+use parking_lot::Mutex;
 use regex_automata::meta;
-use thread_safe::lock;
 
 pub use self::cache::DEFAULT_CACHE_BYTES;
 use self::{
@@ -55,7 +55,7 @@ impl Regex {
 
     /// Checks that an expression compiles, without compiling it.
     pub fn check(expression: &str) -> Result<(), RegexError> {
-        let is_compiled = lock(&PROGRAMS).get(expression).is_some();
+        let is_compiled = PROGRAMS.lock().get(expression).is_some();
         if is_compiled { Ok(()) } else { Checked::new(expression).map(drop) }
     }
 
@@ -73,7 +73,7 @@ impl Regex {
         let program = self.program(text);
         let (found, grown) = program.with_scratch(|scratch| search(&program, scratch));
         if grown > 0 {
-            lock(&PROGRAMS).charge(&self.0.expression, grown);
+            PROGRAMS.lock().charge(&self.0.expression, grown);
         }
         found
     }
@@ -83,14 +83,14 @@ impl Regex {
         let expression = &self.0.expression;
         let add = |compile: fn(Checked) -> Program| {
             let compiled = compile(Checked::new(expression).expect("`new` checked it"));
-            lock(&PROGRAMS).insert(expression, compiled)
+            PROGRAMS.lock().insert(expression, compiled)
         };
         // Held during compilation, so that concurrent searches wait for one result.
-        let mut own = lock(&self.0.program);
+        let mut own = self.0.program.lock();
         if let Some(program) = own.upgrade().filter(|program| program.admits(text)) {
             return program;
         }
-        let shared = lock(&PROGRAMS).get(expression);
+        let shared = PROGRAMS.lock().get(expression);
         let mut program = shared.unwrap_or_else(|| add(Checked::compile));
         if !program.admits(text) {
             program = add(Checked::compile_with_dfa);
@@ -103,7 +103,7 @@ impl Regex {
 /// Sets the bound on the memory of the process's compiled expressions, in bytes. It starts as [`DEFAULT_CACHE_BYTES`].
 #[doc(hidden)]
 pub fn set_cache_bytes(bytes: usize) {
-    lock(&PROGRAMS).capacity = bytes;
+    PROGRAMS.lock().capacity = bytes;
 }
 
 /// A regular expression that is checked on first use, once for all clones.
@@ -195,15 +195,15 @@ mod tests {
     #[test]
     fn equal_expressions_share_and_outlive_eviction() {
         let [one, other] = ["^shared+$"; 2].map(|text| Regex::new(text).expect("valid"));
-        assert!(lock(&PROGRAMS).get("^shared+$").is_none(), "only a search compiles");
+        assert!(PROGRAMS.lock().get("^shared+$").is_none(), "only a search compiles");
         assert!(Arc::ptr_eq(&one.program("a"), &other.program("a")));
         assert!(!one.program("a").has_dfa());
         (0..200).for_each(|_| assert!(one.is_match("shared")));
         assert!(other.program("a").has_dfa(), "much text is worth a DFA");
         assert!(Regex::new("^long+$").expect("valid").program(&"a".repeat(2000)).has_dfa());
         assert!(Regex::new("newer").expect("valid").is_match("newer"));
-        lock(&PROGRAMS).charge("^shared+$", 1 << 30);
-        assert_eq!(lock(&one.0.program).strong_count(), 0);
+        PROGRAMS.lock().charge("^shared+$", 1 << 30);
+        assert_eq!(one.0.program.lock().strong_count(), 0);
         assert!(one.is_match("sharedd") && !other.is_match("share"));
     }
 

@@ -2,18 +2,15 @@
 
 use std::{
     borrow::Cow,
-    sync::{
-        Mutex,
-        atomic::{AtomicUsize, Ordering},
-    },
+    sync::atomic::{AtomicUsize, Ordering},
 };
 
+use parking_lot::Mutex;
 use regex_automata::{Input, meta, nfa::thompson::WhichCaptures, util::iter::Searcher};
 use regex_syntax::{
     hir::{Class, Hir, HirKind},
     utf8::Utf8Sequences,
 };
-use thread_safe::lock;
 
 use super::{RegexError, alphabet::Alphabet, parse};
 
@@ -136,14 +133,14 @@ impl Program {
 
     /// Lends memory to a search. Returns its result, and the bytes by which the program has grown.
     pub(super) fn with_scratch<T>(&self, search: impl FnOnce(&mut meta::Cache) -> T) -> (T, usize) {
-        let idle = lock(&self.idle).pop();
+        let idle = self.idle.lock().pop();
         let mut scratch = idle.unwrap_or_else(|| Scratch { cache: Box::new(self.regex.create_cache()), bytes: 0 });
         let found = search(&mut scratch.cache);
         // Its vectors report their lengths, but grow by doubling.
         let bytes = (size_of::<meta::Cache>() + scratch.cache.memory_usage()).next_power_of_two();
         let grown = bytes.saturating_sub(scratch.bytes);
         scratch.bytes += grown;
-        lock(&self.idle).push(scratch);
+        self.idle.lock().push(scratch);
         (found, grown)
     }
 

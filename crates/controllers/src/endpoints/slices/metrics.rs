@@ -2,10 +2,11 @@
 
 use std::{
     collections::{BTreeMap, HashMap},
-    sync::{Arc, Mutex, PoisonError},
+    sync::Arc,
 };
 
 use apimachinery::Str;
+use parking_lot::Mutex;
 use prometheus::{
     Gauge, Histogram, HistogramOpts, HistogramVec, IntCounterVec, IntGaugeVec, Opts, Registry, core::Collector,
     exponential_buckets,
@@ -83,7 +84,7 @@ impl Totals {
         let full: usize = groups.iter().map(|(endpoints, _)| endpoints.div_ceil(max)).sum();
         let endpoints: usize = groups.iter().map(|(endpoints, _)| endpoints).sum();
         let slices: usize = groups.iter().map(|(_, slices)| slices).sum();
-        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.known.lock();
         let new = [endpoints, slices, full.max(1)];
         let old = known.entry(key.clone()).or_default().insert(kind, new).unwrap_or_default();
         self.add(new, old);
@@ -91,7 +92,7 @@ impl Totals {
 
     /// Removes an object from the totals.
     pub(in crate::endpoints) fn forget(&self, key: &Key) {
-        let gone = self.known.lock().unwrap_or_else(PoisonError::into_inner).remove(key);
+        let gone = self.known.lock().remove(key);
         gone.into_iter().flat_map(BTreeMap::into_values).for_each(|old| self.add([0; 3], old));
     }
 
@@ -140,7 +141,7 @@ impl Metrics {
 
     /// Records a service's traffic distribution.
     pub(super) fn distribute(&self, key: &Key, distribution: Option<&str>) {
-        let mut known = self.distributions.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.distributions.lock();
         let old = match distribution {
             Some(word) => known.insert(key.clone(), word.into()),
             None => known.remove(key),

@@ -8,11 +8,7 @@ pub(super) mod slice;
 mod tests;
 mod topology;
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 use apimachinery::{
     Str, Value,
@@ -22,6 +18,7 @@ use apimachinery::{
 use generic_server::pipeline::client::segment;
 use metrics::Metrics;
 pub(super) use metrics::{Totals, counter, counts, registered};
+use parking_lot::Mutex;
 use reconcile::Plan;
 use slice::{MANAGED_BY, SERVICE_NAME, Slice};
 use storage::cache::{Object, Snapshot};
@@ -142,10 +139,6 @@ struct Capacities {
 }
 
 impl Capacities {
-    fn nodes(&self) -> MutexGuard<'_, HashMap<Arc<str>, Capacity>> {
-        self.nodes.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn node_changed(&self, old: Option<&Arc<Object>>, new: Option<&Arc<Object>>) {
         let Some(key) = new.or(old).map(|node| node.key()) else { return };
         let capacity = new.and_then(|node| {
@@ -159,8 +152,8 @@ impl Capacities {
             Capacity::of(&parts)
         });
         let before = match capacity.clone() {
-            Some(capacity) => self.nodes().insert(key.clone(), capacity),
-            None => self.nodes().remove(key),
+            Some(capacity) => self.nodes.lock().insert(key.clone(), capacity),
+            None => self.nodes.lock().remove(key),
         };
         if before != capacity {
             self.changed.notify_one();
@@ -194,17 +187,13 @@ impl Zones {
 }
 
 impl Controller {
-    fn topology(&self) -> MutexGuard<'_, Topology> {
-        self.topology.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Recomputes zone capacity whenever nodes change.
     async fn look_at_nodes(&self, capacities: &Capacities, queue: &Queue<Key>) {
         capacities.synced.notified().await;
         loop {
             let overloaded = {
-                let mut topology = self.topology();
-                topology.set_nodes(capacities.nodes().values());
+                let mut topology = self.topology.lock();
+                topology.set_nodes(capacities.nodes.lock().values());
                 topology.overloaded()
             };
             overloaded.into_iter().for_each(|key| queue.add(key));
@@ -218,7 +207,7 @@ impl Controller {
         let Some(service) = objects::read(&self.shared, SERVICES, key).await? else {
             self.times.forget(key);
             self.pods.take(key);
-            self.topology().forget(key);
+            self.topology.lock().forget(key);
             self.metrics.forget(key);
             return Ok(Outcome::Done); // the garbage collector deletes its dependents
         };
@@ -254,7 +243,7 @@ impl Controller {
             errors.extend(self.finish(key, &service, (family, plan), time.as_deref()).await);
         }
         for slice in others {
-            self.topology().remove(key, slice.address_type());
+            self.topology.lock().remove(key, slice.address_type());
             if let Err(status) = self.delete(key, &slice).await {
                 let what = format!("error deleting {} EndpointSlice for Service", slice.name());
                 errors.push(format!("{what} {}/{}: {}", key.namespace, key.name, status.message));
@@ -273,10 +262,10 @@ impl Controller {
         let is_auto = topology::is_on(service);
         let distribution = hints::wanted(service, self.shared.features()).filter(|_| !is_auto);
         let event = if is_auto {
-            self.topology().apply(key, &mut plan, family)
+            self.topology.lock().apply(key, &mut plan, family)
         } else {
             hints::apply(&mut plan, distribution.map(|(distribution, _)| distribution));
-            self.topology().turn_off(key, family)
+            self.topology.lock().turn_off(key, family)
         };
         let word = distribution.map(|(_, word)| word);
         self.metrics.observe(key, reconcile::address_type(family), &plan);

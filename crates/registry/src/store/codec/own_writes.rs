@@ -5,12 +5,11 @@
 
 use std::{
     collections::VecDeque,
-    sync::Mutex,
     time::{Duration, Instant},
 };
 
 use bytes::Bytes;
-use thread_safe::lock;
+use parking_lot::Mutex;
 
 /// The most writes of a resource that wait for their events, and their size in bytes.
 const MAX_WRITES: usize = 1024;
@@ -38,7 +37,7 @@ struct Write {
 impl OwnWrites {
     /// Notes a value that is about to be stored, and the sealed JSON that it decodes to.
     pub(in crate::store) fn add(&self, protobuf: Bytes, json: Bytes) {
-        let (mut waiting, now) = (lock(&self.0), Instant::now());
+        let (mut waiting, now) = (self.0.lock(), Instant::now());
         waiting.bytes += protobuf.len() + json.len();
         waiting.oldest_first.push_back(Write { protobuf, json, at: now });
         while waiting.oldest_first.len() > MAX_WRITES
@@ -51,7 +50,7 @@ impl OwnWrites {
 
     /// Forgets the write of exactly these bytes, and returns its JSON.
     pub(in crate::store) fn take(&self, stored: &[u8]) -> Option<Bytes> {
-        let mut waiting = lock(&self.0);
+        let mut waiting = self.0.lock();
         let index = waiting.oldest_first.iter().position(|write| write.protobuf == stored)?;
         waiting.remove(index)
     }
@@ -78,7 +77,7 @@ mod tests {
         assert_eq!(writes.take(b"b"), Some("2".into()));
         assert_eq!(writes.take(b"b"), None);
         assert_eq!(writes.take(b"a"), Some("1".into()));
-        assert_eq!(lock(&writes.0).bytes, 0);
+        assert_eq!(writes.0.lock().bytes, 0);
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use std::{
     borrow::Cow,
     collections::HashMap,
-    sync::{Arc, Mutex, Weak},
+    sync::{Arc, Weak},
 };
 
 use apimachinery::{
@@ -11,6 +11,7 @@ use apimachinery::{
     codec::{json, scan},
 };
 use bytes::Bytes;
+use parking_lot::Mutex;
 use storage::cache::{DecodeError, Fields, Labels};
 
 use super::seal;
@@ -99,21 +100,20 @@ impl InFlight {
     pub(super) fn put(&self, sealed: Vec<u8>, summary: Option<Summary>) -> Bytes {
         let value = Arc::new(Summarized { sealed, summary: Mutex::new(summary) });
         let checksum = checksum(&value.sealed);
-        if let Ok(mut values) = self.0.lock() {
-            if values.len() == values.capacity() {
-                // Those of failed writes were never taken.
-                values.retain(|_, value| value.strong_count() > 0);
-            }
-            values.insert(checksum, Arc::downgrade(&value));
+        let mut values = self.0.lock();
+        if values.len() == values.capacity() {
+            // Those of failed writes were never taken.
+            values.retain(|_, value| value.strong_count() > 0);
         }
+        values.insert(checksum, Arc::downgrade(&value));
         Bytes::from_owner(Owner(value))
     }
 
     /// Takes the summary of exactly these bytes.
     pub(super) fn take(&self, stored: &[u8]) -> Option<Summary> {
         let checksum = checksum(stored);
-        let value = self.0.lock().ok()?.remove(&checksum)?.upgrade()?;
-        value.summary.lock().ok()?.take_if(|_| value.sealed == stored)
+        let value = self.0.lock().remove(&checksum)?.upgrade()?;
+        value.summary.lock().take_if(|_| value.sealed == stored)
     }
 }
 
@@ -148,7 +148,7 @@ mod tests {
             in_flight.put(json, summary)
         };
         (0..1000).map(put).for_each(drop);
-        assert!(in_flight.0.lock().unwrap().len() < 10);
+        assert!(in_flight.0.lock().len() < 10);
         let stored: Vec<Bytes> = (0..1000).map(put).collect();
         assert!(stored.iter().all(|value| in_flight.take(value).is_some()));
     }

@@ -4,15 +4,12 @@
 //! lists and watches get expired ones, as they would from upstream's cache: an operator that serves its own webhook can
 //! start.
 
-use std::{
-    pin::pin,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
-};
+use std::{pin::pin, sync::Arc, time::Duration};
 
 use apimachinery::{codec::scan, meta::status::Status, schema::raw};
 use bytes::Bytes;
 use futures_util::{StreamExt, future::try_join_all, stream, stream::BoxStream};
+use parking_lot::Mutex;
 use storage::cache::{Fields, Labels, Object};
 use tokio::{
     sync::{Semaphore, oneshot},
@@ -66,13 +63,9 @@ impl Default for ConversionCalls {
 }
 
 impl ConversionCalls {
-    fn renewals(&self) -> MutexGuard<'_, Renewals> {
-        self.renewals.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn has_converted(&self, version: &VersionForm, object: &Object) -> bool {
         let Some(kept) = object.converted(version.form(0)) else { return false };
-        let is_failing = || self.renewals().failed_at.is_some_and(|at| at.elapsed() < RETRY_DELAY);
+        let is_failing = || self.renewals.lock().failed_at.is_some_and(|at| at.elapsed() < RETRY_DELAY);
         !version.is_webhook || kept.at().elapsed() < MAX_AGE || is_failing()
     }
 
@@ -228,9 +221,9 @@ impl Lister {
         let (answer, answered) = oneshot::channel();
         tokio::spawn(async move {
             let (begun, (least, most)) = (Instant::now(), RENEWAL_TIMEOUT);
-            let deadline = begun + (2 * calls.renewals().took).clamp(least, most);
+            let deadline = begun + (2 * calls.renewals.lock().took).clamp(least, most);
             let note_failure = |error: &str| {
-                *calls.renewals() = Renewals { failed_at: Some(Instant::now()), took: Duration::ZERO };
+                *calls.renewals.lock() = Renewals { failed_at: Some(Instant::now()), took: Duration::ZERO };
                 tracing::warn!(resource = %row.qualified(), error, "conversion webhook failed, serving its earlier results");
             };
             let Ok(_turn) = timeout_at(deadline, calls.lock_of(&batch).acquire()).await else {
@@ -244,7 +237,7 @@ impl Lister {
                     note_failure(LATE);
                     drop(answer);
                     if call.await.is_ok() {
-                        *calls.renewals() = Renewals { failed_at: None, took: begun.elapsed() };
+                        *calls.renewals.lock() = Renewals { failed_at: None, took: begun.elapsed() };
                     }
                 }
             }

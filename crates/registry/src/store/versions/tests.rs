@@ -2,7 +2,7 @@
 
 use std::{
     sync::{
-        Arc, Mutex,
+        Arc,
         atomic::{AtomicUsize, Ordering::Relaxed},
     },
     time::Duration,
@@ -16,6 +16,7 @@ use apimachinery::{
 };
 use async_trait::async_trait;
 use futures_util::{TryStreamExt, future::join_all};
+use parking_lot::Mutex;
 use storage::{
     Expect, Memory,
     cache::{Object, ReadAt},
@@ -40,9 +41,9 @@ struct Webhook {
 #[async_trait]
 impl RemoteConversion for Webhook {
     async fn convert(&self, mut objects: Vec<Value>, _: &str) -> Result<Vec<Value>, Status> {
-        let release = *self.release.lock().unwrap();
+        let release = *self.release.lock();
         sleep(Duration::from_millis(1 + self.objects.fetch_add(objects.len(), Relaxed) as u64 / 100)).await;
-        let delay = *self.delay.lock().unwrap();
+        let delay = *self.delay.lock();
         sleep(delay).await;
         let release = release.ok_or_else(|| Status::internal_error("down"))?;
         for object in &mut objects {
@@ -88,7 +89,7 @@ impl Fixture {
     }
 
     fn deploy(&self, release: Option<&'static str>) {
-        *self.webhook.release.lock().unwrap() = release;
+        *self.webhook.release.lock() = release;
     }
 
     /// Returns the number of objects that the webhook was sent since the last call.
@@ -158,7 +159,7 @@ async fn stalled_list_blocks_no_other() {
 async fn hung_webhook_does_not_stall_lists() {
     let it = Fixture::new(1_000, 1).await;
     it.releases().await;
-    *it.webhook.delay.lock().unwrap() = Duration::from_secs(3600);
+    *it.webhook.delay.lock() = Duration::from_secs(3600);
     sleep(Duration::from_secs(30)).await;
     it.sent();
     // A client that gives up at once still teaches the server.
@@ -177,7 +178,7 @@ async fn slow_webhook_still_renews_all_results() {
     let it = Fixture::new(1_000, 1).await;
     it.releases().await;
     it.deploy(Some("new"));
-    *it.webhook.delay.lock().unwrap() = Duration::from_secs(3);
+    *it.webhook.delay.lock() = Duration::from_secs(3);
     for release in ["old", "new"] {
         sleep(Duration::from_secs(60)).await;
         assert_eq!(it.releases().await, [release; 1_000]);

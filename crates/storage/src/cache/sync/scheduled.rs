@@ -1,14 +1,15 @@
-//! Standard locks and atomics that are also shuttle's scheduling points, on a thread that explores interleavings.
+//! Locks and atomics that are also shuttle's scheduling points, on a thread that explores interleavings.
 //! Choosing at run time lets one test build hold both those tests and the ones that use real threads.
 
 use std::{
     cell::Cell,
     ops::{Deref, DerefMut},
     panic::{UnwindSafe, catch_unwind, resume_unwind},
-    sync::{self as real, LockResult, PoisonError},
+    sync::{LockResult, PoisonError, atomic},
     time::Duration,
 };
 
+use parking_lot as real;
 use shuttle::sync as model;
 
 thread_local! {
@@ -34,13 +35,14 @@ pub(in crate::cache) struct Guard<R, M> {
     _model: Option<M>,
 }
 
-pub(super) type MutexGuard<'a, T> = Guard<real::MutexGuard<'a, T>, model::MutexGuard<'a, ()>>;
-pub(super) type RwLockReadGuard<'a, T> = Guard<real::RwLockReadGuard<'a, T>, model::RwLockReadGuard<'a, ()>>;
-pub(super) type RwLockWriteGuard<'a, T> = Guard<real::RwLockWriteGuard<'a, T>, model::RwLockWriteGuard<'a, ()>>;
+pub(in crate::cache) type MutexGuard<'a, T> = Guard<real::MutexGuard<'a, T>, model::MutexGuard<'a, ()>>;
+pub(in crate::cache) type RwLockReadGuard<'a, T> = Guard<real::RwLockReadGuard<'a, T>, model::RwLockReadGuard<'a, ()>>;
+pub(in crate::cache) type RwLockWriteGuard<'a, T> =
+    Guard<real::RwLockWriteGuard<'a, T>, model::RwLockWriteGuard<'a, ()>>;
 
-fn guard<R, M>(model: Option<LockResult<M>>, real: LockResult<R>) -> Guard<R, M> {
+fn guard<R, M>(model: Option<LockResult<M>>, real: R) -> Guard<R, M> {
     let model = model.map(|model| model.unwrap_or_else(PoisonError::into_inner));
-    Guard { real: real.unwrap_or_else(PoisonError::into_inner), _model: model }
+    Guard { real, _model: model }
 }
 
 impl<R: Deref, M> Deref for Guard<R, M> {
@@ -59,16 +61,16 @@ impl<R: DerefMut, M> DerefMut for Guard<R, M> {
 
 /// A real lock, with shuttle's if it was created while exploring.
 #[derive(Debug)]
-pub(super) struct Lock<R, M> {
+pub(in crate::cache) struct Lock<R, M> {
     real: R,
     model: Option<Box<M>>,
 }
 
-pub(super) type Mutex<T> = Lock<real::Mutex<T>, model::Mutex<()>>;
-pub(super) type RwLock<T> = Lock<real::RwLock<T>, model::RwLock<()>>;
+pub(in crate::cache) type Mutex<T> = Lock<real::Mutex<T>, model::Mutex<()>>;
+pub(in crate::cache) type RwLock<T> = Lock<real::RwLock<T>, model::RwLock<()>>;
 
 impl<R, M: Default> Lock<R, M> {
-    pub(super) fn new(value: impl Into<R>) -> Self {
+    pub(in crate::cache) fn new(value: impl Into<R>) -> Self {
         Lock { real: value.into(), model: is_exploring().then(Box::default) }
     }
 }
@@ -80,18 +82,18 @@ impl<R: Default, M: Default> Default for Lock<R, M> {
 }
 
 impl<T> Mutex<T> {
-    pub(super) fn lock(&self) -> LockResult<MutexGuard<'_, T>> {
-        Ok(guard(self.model.as_ref().map(|model| model.lock()), self.real.lock()))
+    pub(in crate::cache) fn lock(&self) -> MutexGuard<'_, T> {
+        guard(self.model.as_ref().map(|model| model.lock()), self.real.lock())
     }
 }
 
 impl<T> RwLock<T> {
-    pub(super) fn read(&self) -> LockResult<RwLockReadGuard<'_, T>> {
-        Ok(guard(self.model.as_ref().map(|model| model.read()), self.real.read()))
+    pub(in crate::cache) fn read(&self) -> RwLockReadGuard<'_, T> {
+        guard(self.model.as_ref().map(|model| model.read()), self.real.read())
     }
 
-    pub(super) fn write(&self) -> LockResult<RwLockWriteGuard<'_, T>> {
-        Ok(guard(self.model.as_ref().map(|model| model.write()), self.real.write()))
+    pub(in crate::cache) fn write(&self) -> RwLockWriteGuard<'_, T> {
+        guard(self.model.as_ref().map(|model| model.write()), self.real.write())
     }
 }
 
@@ -99,8 +101,8 @@ impl<T> RwLock<T> {
 #[derive(Debug, Default)]
 pub(in crate::cache) struct Atomic<A>(A);
 
-pub(in crate::cache) type AtomicU64 = Atomic<real::atomic::AtomicU64>;
-pub(in crate::cache) type AtomicUsize = Atomic<real::atomic::AtomicUsize>;
+pub(in crate::cache) type AtomicU64 = Atomic<atomic::AtomicU64>;
+pub(in crate::cache) type AtomicUsize = Atomic<atomic::AtomicUsize>;
 
 impl AtomicU64 {
     pub(in crate::cache) fn new(value: u64) -> Self {

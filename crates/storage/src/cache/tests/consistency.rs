@@ -111,7 +111,7 @@ async fn check_costs_one_request_per_page() {
     cache.detect_inconsistency();
     assert_eq!(next_check(&cache).await, "success");
     sleep(CHECK_INTERVAL - Duration::from_secs(2)).await;
-    assert_eq!(store.key_ranges.lock().unwrap().len(), 2);
+    assert_eq!(store.key_ranges.lock().len(), 2);
     assert_eq!(store.questions.each_ref().map(|count| count.load(SeqCst)), [0; 3]);
 
     store.hold();
@@ -132,7 +132,7 @@ async fn pages_are_bounded_by_bytes() {
     }
     let cache = checked_cache(&store).await;
     assert_eq!(next_check(&cache).await, "success");
-    let pages = store.key_ranges.lock().unwrap();
+    let pages = store.key_ranges.lock();
     assert!(pages.len() == 3 && pages.iter().all(|bytes| *bytes <= MAX_PAGE_BYTES), "{pages:?}");
     assert_eq!(store.visited_keys.load(SeqCst), 1000, "each key once");
 }
@@ -190,7 +190,7 @@ async fn reload_needs_members_that_agree() {
         put(&*store, "n/b", "l f 1").await;
         put(&*store, "n/c", "l f 1").await;
         let cache = checked_cache(&store).await;
-        *store.members.lock().unwrap() = members.into();
+        *store.members.lock() = members.into();
         if is_event_lost {
             lose_write(&store, "n/a").await;
         }
@@ -198,7 +198,7 @@ async fn reload_needs_members_that_agree() {
         assert_eq!(next_check(&cache).await, "failure", "{members:?}");
         assert_eq!(watcher.is_void(), reloads, "{members:?}");
 
-        *store.members.lock().unwrap() = vec![Intact; 3];
+        *store.members.lock() = vec![Intact; 3];
         next_check(&cache).await;
         assert_eq!(next_check(&cache).await, "success", "{members:?}");
         assert_eq!(watcher.is_void(), is_event_lost, "{members:?}");

@@ -1,6 +1,8 @@
 //! Tests of losing and recovering the feed.
 
-use std::{collections::HashSet, sync::Mutex, thread};
+use std::{collections::HashSet, thread};
+
+use parking_lot::Mutex;
 
 use super::*;
 use crate::{Error, Event, Sink, cache::tests::remote::Remote};
@@ -232,7 +234,7 @@ async fn check_concurrent_decoding(count: u64, value: Bytes) {
     struct Threads(Mutex<HashSet<thread::ThreadId>>);
     impl Decode for Threads {
         fn decode(&self, key: &str, value: &Bytes, revision: Revision) -> Result<Decoded, DecodeError> {
-            self.0.lock().unwrap().insert(thread::current().id());
+            self.0.lock().insert(thread::current().id());
             Words.decode(key, value, revision)
         }
     }
@@ -252,5 +254,5 @@ async fn check_concurrent_decoding(count: u64, value: Bytes) {
         let Some(Ok(WatchEvent::Object { object, .. })) = watcher.next().await else { panic!("no event") };
         assert_eq!(object.revision(), revision);
     }
-    assert_eq!(threads.0.lock().unwrap().len(), thread::available_parallelism().unwrap().get().min(4));
+    assert_eq!(threads.0.lock().len(), thread::available_parallelism().unwrap().get().min(4));
 }

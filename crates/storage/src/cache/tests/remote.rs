@@ -1,11 +1,9 @@
 //! A simulated remote store: it cannot report its delivered revision, may lag, and loses watches.
 
-use std::sync::{
-    Mutex,
-    atomic::{AtomicBool, AtomicUsize, Ordering},
-};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use async_trait::async_trait;
+use parking_lot::Mutex;
 
 use super::*;
 use crate::{Epoch, Error, Event, Guarantees, KeyValue, MemberReader, Range, RangeResult, Sink, Watch};
@@ -79,7 +77,7 @@ struct Relay {
 
 impl Sink for Relay {
     fn apply(&self, events: &[Event]) {
-        let mut link = self.link.lock().unwrap();
+        let mut link = self.link.lock();
         if link.holding {
             link.held.push((self.to.clone(), events.to_vec()));
         } else {
@@ -88,7 +86,7 @@ impl Sink for Relay {
     }
 
     fn progress(&self, revision: Revision) {
-        if !self.link.lock().unwrap().holding {
+        if !self.link.lock().holding {
             self.to.progress(revision);
         }
     }
@@ -122,22 +120,22 @@ impl Remote {
 
     /// Delivers nothing until [`Remote::release`].
     pub(super) fn hold(&self) {
-        self.link.lock().unwrap().holding = true;
+        self.link.lock().holding = true;
     }
 
     pub(super) fn release(&self) {
-        let mut link = self.link.lock().unwrap();
+        let mut link = self.link.lock();
         link.holding = false;
         link.held.drain(..).for_each(|(sink, events)| sink.apply(&events));
     }
 
     pub(super) fn lose_held(&self) {
-        self.link.lock().unwrap().held.clear();
+        self.link.lock().held.clear();
     }
 
     /// Ends all watches, discarding held events.
     pub(super) fn cut(&self, error: Error) {
-        let mut link = self.link.lock().unwrap();
+        let mut link = self.link.lock();
         link.held.clear();
         link.holding = false;
         link.sinks.drain(..).for_each(|sink| sink.closed(error.clone()));
@@ -145,7 +143,7 @@ impl Remote {
 
     /// Ends the epoch, and begins one at this revision.
     pub(super) fn rewind(&self, start: Revision) {
-        std::mem::replace(&mut *self.epoch.lock().unwrap(), Epoch::starting_at(start)).end();
+        std::mem::replace(&mut *self.epoch.lock(), Epoch::starting_at(start)).end();
     }
 
     pub(super) fn refuse_ranges(&self, refuse: bool) {
@@ -194,13 +192,13 @@ impl Store for Remote {
         self.visited_keys.fetch_add(page.items.len(), Ordering::SeqCst);
         page.remaining = page.items.len().saturating_sub(range.limit);
         page.items.truncate(range.limit);
-        self.key_ranges.lock().unwrap().push(page.items.iter().map(|kv| kv.value.len()).sum());
-        self.members.lock().unwrap()[0].answer(page)
+        self.key_ranges.lock().push(page.items.iter().map(|kv| kv.value.len()).sum());
+        self.members.lock()[0].answer(page)
     }
 
     async fn member_readers(&self) -> Result<Vec<Box<dyn MemberReader>>, Error> {
         let reader = |condition: &Condition| Box::new(Member(self.memory.clone(), *condition)) as Box<dyn MemberReader>;
-        Ok(self.members.lock().unwrap().iter().map(reader).collect())
+        Ok(self.members.lock().iter().map(reader).collect())
     }
 
     fn guarantees(&self) -> Guarantees {
@@ -221,7 +219,7 @@ impl Store for Remote {
         }
         let relay = Arc::new(Relay { link: self.link.clone(), to: sink.clone() });
         let watch = self.memory.watch(prefix, after, relay).await?;
-        self.link.lock().unwrap().sinks.push(sink);
+        self.link.lock().sinks.push(sink);
         Ok(watch)
     }
 
@@ -241,7 +239,7 @@ impl Store for Remote {
     }
 
     fn epoch(&self) -> Epoch {
-        self.epoch.lock().unwrap().clone()
+        self.epoch.lock().clone()
     }
 
     async fn compact(&self, revision: Revision) -> Result<(), Error> {

@@ -6,14 +6,14 @@
 use std::{
     future::Future,
     pin::Pin,
-    sync::{Arc, Mutex, mpsc},
+    sync::{Arc, mpsc},
     time::{Duration, Instant},
 };
 
 use futures_util::TryFutureExt as _;
 use net::grpc::{PluginClient, code_name, rpc_error};
+use parking_lot::Mutex;
 use prost::Message;
-use thread_safe::lock;
 use tokio::sync::oneshot;
 use tonic::{Code, Status};
 
@@ -87,7 +87,7 @@ impl Thread {
 
     /// Returns whether the last probe is older than `age`, in which case the caller makes the next.
     pub(super) fn claim_probe(&self, age: Duration) -> bool {
-        let mut probed = lock(&self.probed);
+        let mut probed = self.probed.lock();
         let is_due = probed.elapsed() >= age;
         if is_due {
             *probed = Instant::now();

@@ -4,15 +4,15 @@
 use std::{
     collections::HashSet,
     sync::{
-        Arc, Mutex,
+        Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
     time::{Duration, Instant},
 };
 
 use futures_util::future::{BoxFuture, join_all};
+use parking_lot::Mutex;
 use prost::Message;
-use thread_safe::lock;
 
 use super::{
     Reached,
@@ -127,7 +127,7 @@ impl KmsV1 {
 
     /// Returns an error if the plugin is unhealthy.
     pub(super) fn health(&self) -> Result<(), KmsError> {
-        lock(&self.shared.health).clone()
+        self.shared.health.lock().clone()
     }
 
     /// Appends the plugin-encrypted key and then the encrypted value to `out`.
@@ -138,7 +138,7 @@ impl KmsV1 {
         let wrap = move |connection: Connection| async move { shared.crypt(&connection, "Encrypt", &bytes).await };
         let wrapped = self.thread.ask(wrap).await?;
         let length = u16::try_from(wrapped.len()).map_err(|_| ObjectError::Source(wrapped.len()))?;
-        lock(&self.shared.keys).put(&wrapped, key.clone());
+        self.shared.keys.lock().put(&wrapped, key.clone());
         self.count(TO_STORAGE);
         out.extend_from_slice(&length.to_be_bytes());
         out.extend_from_slice(&wrapped);
@@ -178,18 +178,18 @@ impl KmsV1 {
         self.count(FROM_STORAGE);
         let opened = key.decrypt(path, text);
         if opened.is_err() {
-            lock(&self.shared.keys).forget(wrapped); // the plugin may have returned a wrong key
+            self.shared.keys.lock().forget(wrapped); // the plugin may have returned a wrong key
         }
         Ok(opened?)
     }
 
     fn count(&self, direction: &str) {
-        let fill = lock(&self.shared.keys).fill();
+        let fill = self.shared.keys.lock().fill();
         self.shared.meter.metrics.arrived(direction, fill);
     }
 
     fn known(&self, wrapped: &[u8]) -> Option<Arc<ValueKey>> {
-        lock(&self.shared.keys).get(wrapped)
+        self.shared.keys.lock().get(wrapped)
     }
 }
 
@@ -210,7 +210,7 @@ impl Shared {
                 "KMS provider health check failed; check the plugin and its socket"
             );
         }
-        lock(&self.health).clone_from(&result);
+        self.health.lock().clone_from(&result);
         result
     }
 
@@ -233,10 +233,10 @@ impl Shared {
             Box::pin(async move {
                 let bytes = self.crypt(&connection, "Decrypt", &wrapped).await;
                 let away = |failure: &KmsFailure| matches!(failure.error, KmsError::Away(_) | KmsError::Timeout { .. });
-                *lock(&self.away) =
+                *self.away.lock() =
                     bytes.as_ref().err().filter(|why| away(why)).map(|why| (Instant::now(), why.clone()));
                 let key = Arc::new(ValueKey::new(&bytes?)?);
-                lock(&self.keys).put(&wrapped, key.clone());
+                self.keys.lock().put(&wrapped, key.clone());
                 Ok(key)
             })
         }
@@ -244,7 +244,7 @@ impl Shared {
 
     /// Returns the recent error, if any, that lets callers skip the plugin for now.
     fn is_away(&self) -> Option<KmsFailure> {
-        lock(&self.away).as_ref().filter(|(since, _)| since.elapsed() < AWAY_FOR).map(|(_, error)| error.clone())
+        self.away.lock().as_ref().filter(|(since, _)| since.elapsed() < AWAY_FOR).map(|(_, error)| error.clone())
     }
 
     async fn crypt(&self, connection: &Connection, method: &'static str, text: &[u8]) -> Result<Vec<u8>, KmsFailure> {

@@ -3,15 +3,15 @@
 
 use std::{
     collections::{BTreeMap, HashMap},
-    sync::{Arc, Mutex, OnceLock},
+    sync::{Arc, OnceLock},
     time::{Duration, Instant},
 };
 
 use apimachinery::meta::{domains::fully_qualified_domain_name, field_error::aggregate};
 use aws_lc_rs::digest;
 use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
 use prost::Message;
-use thread_safe::lock;
 
 use super::{
     Reached,
@@ -164,12 +164,12 @@ impl KmsV2 {
 
     /// Returns an error if the plugin is unhealthy.
     pub(super) fn health(&self) -> Result<(), KmsError> {
-        lock(&self.shared.health).clone()
+        self.shared.health.lock().clone()
     }
 
     /// Appends the encrypted value to `out`.
     pub(super) fn encrypt(&self, path: &str, value: &[u8], out: &mut Vec<u8>) -> Result<(), KmsError> {
-        let current = lock(&self.shared.current).clone();
+        let current = self.shared.current.lock().clone();
         let current = current.ok_or_else(|| {
             let error = self.health().err().unwrap_or(KmsError::NotAsked);
             KmsError::NeverWell(Box::new(UnwellPlugin { name: self.thread.name().to_owned(), error }))
@@ -188,7 +188,7 @@ impl KmsV2 {
     /// Returns whether a stored value was written with the current key.
     pub(super) fn is_current(&self, stored: &[u8]) -> bool {
         let Ok(object) = EncryptedObject::decode(stored) else { return false };
-        let current = lock(&self.shared.current);
+        let current = self.shared.current.lock();
         current.as_ref().is_some_and(|current| {
             current.object.key_id == object.key_id && current.object.source_type == object.source_type
         })
@@ -199,7 +199,7 @@ impl KmsV2 {
         let mut missing = HashMap::new();
         for object in stored.filter_map(|stored| decode(stored).ok()) {
             let name = fingerprint(&object);
-            if lock(&self.shared.keys).contains_key(&name) {
+            if self.shared.keys.lock().contains_key(&name) {
                 continue;
             }
             missing.entry(name).or_insert_with(|| keyless(object));
@@ -275,7 +275,7 @@ fn check_key_id(key_id: &str) -> Result<(), ObjectError> {
 
 impl Shared {
     fn known(&self, object: &EncryptedObject) -> Option<Arc<Kept>> {
-        lock(&self.keys).get(&fingerprint(object)).cloned()
+        self.keys.lock().get(&fingerprint(object)).cloned()
     }
 
     /// Decrypts a value. A data key that fails and has never worked is refetched next time.
@@ -283,18 +283,18 @@ impl Shared {
         self.meter.metrics.key_used(FROM_STORAGE, &self.meter.provider, &object.key_id);
         let opened = kept.decrypt(path, &object.data);
         if opened.is_err() && !kept.fits() {
-            lock(&self.keys).remove(&fingerprint(object));
+            self.keys.lock().remove(&fingerprint(object));
         }
         opened
     }
 
     fn recent_failure(&self, object: &EncryptedObject) -> Option<KmsFailure> {
-        let failures = lock(&self.failures);
+        let failures = self.failures.lock();
         failures.get(&fingerprint(object)).filter(|(at, _)| at.elapsed() < FAILED_FOR).map(|(_, error)| error.clone())
     }
 
     fn note_failure(&self, object: &EncryptedObject, error: &KmsFailure) {
-        let mut failures = lock(&self.failures);
+        let mut failures = self.failures.lock();
         if failures.len() >= MAX_KEYS {
             failures.clear();
         }
@@ -302,7 +302,7 @@ impl Shared {
     }
 
     fn keep(&self, object: &EncryptedObject, key: Arc<Kept>) {
-        let mut keys = lock(&self.keys);
+        let mut keys = self.keys.lock();
         if keys.len() >= MAX_KEYS {
             keys.clear();
         }
@@ -328,7 +328,7 @@ impl Shared {
                 "KMS provider health check failed; check the plugin and its socket"
             );
         }
-        lock(&self.health).clone_from(&result);
+        self.health.lock().clone_from(&result);
         result
     }
 
@@ -356,10 +356,10 @@ impl Shared {
         check_key_id(&status.key_id).inspect_err(|_| metrics.invalid_key_reported(provider, &status.key_id))?;
         metrics.key_reported(provider, &status.key_id);
         let until = Instant::now() + WRITE_FOR;
-        let current = lock(&self.current).clone();
+        let current = self.current.lock().clone();
         if let Some(current) = current.filter(|current| current.object.key_id == status.key_id) {
             let next = Current { seed: current.seed.clone(), object: current.object.clone(), until };
-            *lock(&self.current) = Some(Arc::new(next));
+            *self.current.lock() = Some(Arc::new(next));
             return Ok(());
         }
         self.make(connection, &status.key_id, until).await
@@ -380,7 +380,7 @@ impl Shared {
         check(&object)?;
         check_new(&object, key_id).map_err(|why| KmsError::Call(format!("failed to rotate DEK: {why}")))?;
         self.keep(&object, Kept::own(DataKey::new(seed.to_vec(), TYPE_SEED)?));
-        *lock(&self.current) = Some(Arc::new(Current { seed: seed.to_vec(), object, until }));
+        *self.current.lock() = Some(Arc::new(Current { seed: seed.to_vec(), object, until }));
         Ok(())
     }
 

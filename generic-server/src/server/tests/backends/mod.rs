@@ -3,9 +3,10 @@
 mod routes;
 mod selection;
 
-use std::{collections::BTreeMap, sync::Mutex};
+use std::collections::BTreeMap;
 
 use futures_util::{StreamExt as _, stream};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::*;
@@ -42,7 +43,7 @@ struct Shelf {
 
 impl Shelf {
     fn write(&self, request: &RequestContext, mut new: Option<Jar>, expected: u64) -> Result<Option<Jar>, Status> {
-        let (mut jars, (namespace, name)) = (self.jars.lock().expect("no panic"), request.key());
+        let (mut jars, (namespace, name)) = (self.jars.lock(), request.key());
         let (key, version) = ((namespace.to_owned(), name.to_owned()), self.log.borrow().len() as u64 + 1);
         let old = jars.get(&key).cloned();
         if old.as_ref().map_or("0", |old| &old.metadata.resource_version) != expected.to_string() {
@@ -70,10 +71,10 @@ impl Shelf {
         verbs.iter().fold(Backend::shared(self.clone()), |backend, verb| match *verb {
             "get" => backend.get(|shelf, request| async move {
                 let (namespace, name) = request.key();
-                Ok(shelf.jars.lock().expect("no panic").get(&(namespace.to_owned(), name.to_owned())).cloned())
+                Ok(shelf.jars.lock().get(&(namespace.to_owned(), name.to_owned())).cloned())
             }),
             "list" => backend.list(|shelf, _, _| async move {
-                let jars = shelf.jars.lock().expect("no panic");
+                let jars = shelf.jars.lock();
                 Ok(Page::new(jars.values().cloned().collect()).version(shelf.log.borrow().len() as u64))
             }),
             "watch" => backend.watch(|shelf, _, after| async move {

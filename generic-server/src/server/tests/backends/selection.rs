@@ -11,7 +11,7 @@ async fn collection_delete_takes_only_its_selection() {
     }
     for (query, left) in [("dryRun=All", 3), ("fieldSelector=metadata.name=a", 2), ("", 1)] {
         assert_eq!(send(&server, "DELETE", &format!("{JARS}?{query}"), Value::Null).await.0, 200);
-        assert_eq!(shelf.jars.lock().expect("no panic").len(), left, "{query}");
+        assert_eq!(shelf.jars.lock().len(), left, "{query}");
     }
 }
 

@@ -6,12 +6,10 @@
 //! Replicas share the ConfigMap, so each keeps its own list in its data directory, and shortens it after the write. A
 //! replica that still trusts the CA publishes it again, and removes it when it is replaced there too.
 
-use std::{
-    collections::BTreeSet,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::{collections::BTreeSet, sync::Arc};
 
 use apimachinery::Value;
+use parking_lot::Mutex;
 use x509::pem::{Pem, encode_certificate};
 use x509_parser::parse_x509_certificate;
 
@@ -58,7 +56,7 @@ impl OwnAuthorities {
     fn listed(&self, config_map: &Value) -> BTreeSet<String> {
         match config_map.str_at(&ANNOTATION).filter(|_| !self.is_replica()) {
             Some(list) => list.split(',').map(str::to_owned).collect(),
-            None => self.recorded.lock().unwrap_or_else(PoisonError::into_inner).clone(),
+            None => self.recorded.lock().clone(),
         }
     }
 
@@ -70,7 +68,7 @@ impl OwnAuthorities {
     /// Updates a replica's list, once the ConfigMap lacks its replaced CAs. Blocks.
     pub(super) fn note_withdrawn(&self, trust: &ClusterAuthenticationInfo) {
         let Some(save) = &self.save else { return };
-        let mut recorded = self.recorded.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut recorded = self.recorded.lock();
         *recorded = self.remaining(&recorded, trust);
         save(&recorded);
     }

@@ -15,7 +15,7 @@ use apimachinery::{
 use async_trait::async_trait;
 use generic_server::{audit::Recorder, endpoint::Endpoint, request::Request, response::Response};
 use registry::{Preconditions, Registry, RegistrySettings, features::Features, options::DeleteOptions};
-use thread_safe::WeakMap;
+use supervisor::WeakMap;
 use tokio::sync::Mutex;
 
 use super::{conditions, warnings};

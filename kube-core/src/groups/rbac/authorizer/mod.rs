@@ -10,7 +10,7 @@ mod policy;
 mod rule;
 
 use std::sync::{
-    Arc, Mutex,
+    Arc,
     atomic::{AtomicU64, Ordering},
 };
 
@@ -21,6 +21,7 @@ use auth::{Attributes, Authorizer, Decision, NonResourceRule, ResourceRule, User
 pub(crate) use coverage::Coverage;
 pub(crate) use escalation::{NoEscalation, same_but_for_owners};
 use futures_util::future::try_join_all;
+use parking_lot::Mutex;
 pub(crate) use policy::RoleRef;
 use policy::{Policy, States};
 use registry::{Lister, Listers, read_error};
@@ -101,7 +102,7 @@ impl Rbac {
         if let Some(policy) = self.policy.load_full().filter(|policy| policy.shows(&states)) {
             return Ok(policy);
         }
-        let _making = self.making.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let _making = self.making.lock();
         let policy = self.indexed(self.states()?);
         self.policy.store(Some(policy.clone()));
         Ok(policy)
@@ -110,7 +111,7 @@ impl Rbac {
     /// Returns the index for the last state of each cache, even of one that is loading again.
     #[allow(clippy::disallowed_methods, reason = "a cache that has never loaded is empty, and so grants nothing")]
     fn last_policy(&self) -> Arc<Policy> {
-        let _making = self.making.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let _making = self.making.lock();
         let policy = self.indexed(self.sources.each_ref().map(|source| source.cache().latest()));
         self.policy.store(Some(policy.clone()));
         policy

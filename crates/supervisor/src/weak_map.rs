@@ -1,11 +1,13 @@
+//! Values that are shared while they are in use.
+
 use std::{
     borrow::Borrow,
     collections::HashMap,
     hash::Hash,
-    sync::{Arc, Mutex, Weak},
+    sync::{Arc, Weak},
 };
 
-use crate::lock;
+use parking_lot::Mutex;
 
 /// Shares one value for each key, for as long as anyone holds it.
 pub struct WeakMap<K, V>(Mutex<HashMap<K, Weak<V>>>);
@@ -22,12 +24,12 @@ impl<K: Eq + Hash, V> WeakMap<K, V> {
     where
         K: Borrow<Q>,
     {
-        lock(&self.0).get(key).and_then(Weak::upgrade)
+        self.0.lock().get(key).and_then(Weak::upgrade)
     }
 
     /// Returns a key's value, and creates it if nobody holds it.
     pub fn get_or_insert_with(&self, key: K, create: impl FnOnce() -> V) -> Arc<V> {
-        let mut values = lock(&self.0);
+        let mut values = self.0.lock();
         if let Some(value) = values.get(&key).and_then(Weak::upgrade) {
             return value;
         }
@@ -54,7 +56,7 @@ mod tests {
         for key in 1..1000 {
             map.get_or_insert_with(key, || "dropped");
         }
-        assert!(lock(&map.0).capacity() < 10);
+        assert!(map.0.lock().capacity() < 10);
         assert_eq!(*map.get_or_insert_with(0, || "second"), "first");
         drop(held);
         assert_eq!(map.get(&0), None);

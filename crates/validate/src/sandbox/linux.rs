@@ -8,17 +8,17 @@ use landlock::{
 };
 use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit};
 
-use crate::Sandbox;
+use super::Sandbox;
 
 /// An older kernel enforces the part of it that it knows.
 const VERSION: ABI = ABI::V10;
 
-pub(crate) fn has_landlock() -> bool {
+pub(super) fn has_landlock() -> bool {
     let rules = Ruleset::default().set_compatibility(CompatLevel::HardRequirement);
     rules.handle_access(AccessFs::from_all(ABI::V1)).and_then(Ruleset::create).is_ok()
 }
 
-pub(crate) fn restrict_thread(sandbox: &Sandbox) -> Result<(), RulesetError> {
+pub(super) fn restrict_thread(sandbox: &Sandbox) -> Result<(), RulesetError> {
     let mut rules = Ruleset::default().handle_access(AccessFs::from_all(VERSION))?;
     if !sandbox.has_network {
         rules = rules.handle_access(AccessNet::from_all(VERSION))?;
@@ -33,7 +33,7 @@ pub(crate) fn restrict_thread(sandbox: &Sandbox) -> Result<(), RulesetError> {
         .map(drop)
 }
 
-pub(crate) fn limit(sandbox: &Sandbox, process: u32) -> io::Result<()> {
+pub(super) fn limit(sandbox: &Sandbox, process: u32) -> io::Result<()> {
     let process = i32::try_from(process).ok().and_then(Pid::from_raw).ok_or(io::ErrorKind::InvalidInput)?;
     // The limit on data would not do: Go maps its heap over space that it has reserved, which is checked too late.
     for (resource, wanted) in [(Resource::As, sandbox.max_memory), (Resource::Fsize, sandbox.max_file_size)] {

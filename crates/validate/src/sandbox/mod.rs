@@ -8,29 +8,28 @@ mod linux;
 
 use std::{io, path::PathBuf, thread};
 
-pub use group::ProcessGroup;
+pub(crate) use group::ProcessGroup;
 
 /// What a confined program may use, with all that is below it. Links are followed, and missing paths are ignored.
 #[derive(Debug, Default)]
-#[non_exhaustive]
-pub struct Sandbox {
+pub(crate) struct Sandbox {
     /// The directories that it may list.
-    pub listable: Vec<PathBuf>,
+    pub(crate) listable: Vec<PathBuf>,
     /// What it may read and run.
-    pub readable: Vec<PathBuf>,
+    pub(crate) readable: Vec<PathBuf>,
     /// What it may read and change.
-    pub writable: Vec<PathBuf>,
+    pub(crate) writable: Vec<PathBuf>,
     /// Whether it may use the network.
-    pub has_network: bool,
+    pub(crate) has_network: bool,
     /// The most bytes of its address space.
-    pub max_memory: Option<u64>,
+    pub(crate) max_memory: Option<u64>,
     /// The most bytes of a file that it writes.
-    pub max_file_size: Option<u64>,
+    pub(crate) max_file_size: Option<u64>,
 }
 
 impl Sandbox {
     /// Returns whether the kernel confines the use of files.
-    pub fn is_enforced() -> bool {
+    pub(crate) fn is_enforced() -> bool {
         #[cfg(target_os = "linux")]
         return linux::has_landlock();
         #[cfg(not(target_os = "linux"))]
@@ -42,7 +41,7 @@ impl Sandbox {
     /// # Errors
     /// The process belongs to another user.
     #[cfg_attr(not(target_os = "linux"), allow(unused_variables, reason = "only Linux has prlimit"))]
-    pub fn limit(&self, process: u32) -> io::Result<()> {
+    pub(crate) fn limit(&self, process: u32) -> io::Result<()> {
         #[cfg(target_os = "linux")]
         linux::limit(self, process)?;
         Ok(())
@@ -53,7 +52,7 @@ impl Sandbox {
     ///
     /// # Errors
     /// The thread cannot be started or confined, or `spawn` fails.
-    pub fn enter<T: Send>(&self, spawn: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
+    pub(crate) fn enter<T: Send>(&self, spawn: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
         thread::scope(|scope| {
             let thread = thread::Builder::new().spawn_scoped(scope, || {
                 #[cfg(target_os = "linux")]

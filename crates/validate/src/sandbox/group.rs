@@ -9,7 +9,7 @@ use rustix::process::{Pid, Signal, kill_process_group};
 
 /// Its members are killed when it is dropped. Where there is a `/bin/sh`, they are also killed when this process ends,
 /// even by SIGKILL.
-pub struct ProcessGroup {
+pub(crate) struct ProcessGroup {
     id: Option<Pid>,
     /// A shell that leads the group, and waits for the end of its input.
     watcher: Option<Child>,
@@ -17,7 +17,7 @@ pub struct ProcessGroup {
 
 impl ProcessGroup {
     /// Prepares a group, which `command` will join.
-    pub fn around(command: &mut Command) -> ProcessGroup {
+    pub(crate) fn around(command: &mut Command) -> ProcessGroup {
         let mut shell = Command::new("/bin/sh");
         shell.args(["-c", "read line; kill -s KILL 0"]).env_clear().process_group(0);
         let watcher = shell.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().ok();
@@ -28,7 +28,7 @@ impl ProcessGroup {
 
     /// Takes the ID of the command's process, which leads the group if there is no shell.
     #[must_use]
-    pub fn joined_by(mut self, process: Option<u32>) -> ProcessGroup {
+    pub(crate) fn joined_by(mut self, process: Option<u32>) -> ProcessGroup {
         self.id = self.id.or_else(|| Pid::from_raw(process?.try_into().ok()?));
         self
     }
