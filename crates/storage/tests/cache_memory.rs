@@ -1,11 +1,9 @@
 //! Memory usage of the watch cache, measured at the allocator.
 
-use std::{
-    alloc::System,
-    sync::{Arc, Mutex},
-};
+use std::{alloc::System, sync::Arc};
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use stats_alloc::{INSTRUMENTED_SYSTEM, StatsAlloc};
 use storage::{
     Expect, Memory, Revision, Store,
@@ -27,7 +25,7 @@ const PREFIX: &str = "/registry/pods/";
 
 /// Runs a test to completion, including runtime shutdown, before another test may measure.
 fn alone(test: impl Future<Output = ()>) {
-    let _counting = COUNTING.lock().unwrap_or_else(|e| e.into_inner());
+    let _counting = COUNTING.lock();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().expect("a runtime");
     runtime.block_on(test);
 }

@@ -1,12 +1,13 @@
 //! The order of syncs, watch events and replies, when one batch is delivered while the next is committed.
 
 use std::{
-    sync::{Arc, Mutex, mpsc},
+    sync::{Arc, mpsc},
     time::{Duration, Instant},
 };
 
 use bytes::Bytes;
 use futures_util::{FutureExt, future::BoxFuture};
+use parking_lot::Mutex;
 use storage::{
     Error, Event, Expect, Range, Revision, Sink, Store,
     embedded::{Embedded, EmbeddedOptions},
@@ -27,7 +28,7 @@ struct Gate {
 impl Sink for Gate {
     fn apply(&self, events: &[Event]) {
         self.entered.send(events.last().unwrap().revision).unwrap();
-        let _ = self.permits.lock().unwrap().recv();
+        let _ = self.permits.lock().recv();
     }
 
     fn progress(&self, _: Revision) {}

@@ -5,11 +5,12 @@ use std::{
     fs::{self, OpenOptions},
     os::unix::fs::FileExt,
     path::Path,
-    sync::{Arc, Mutex},
+    sync::Arc,
     time::Duration,
 };
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use proptest::prelude::*;
 use storage::{
     Error, Expect, Range, Revision, Store,
@@ -131,7 +132,7 @@ proptest! {
             let store = Embedded::open(folder.path(), options.clone()).unwrap();
             let mut model = BTreeMap::new();
             for (fail_in, more, error) in faults {
-                *plan.lock().unwrap() = Plan { fail_in: Some(fail_in), more, error: Some(error), ..Plan::default() };
+                *plan.lock() = Plan { fail_in: Some(fail_in), more, error: Some(error), ..Plan::default() };
                 for (key, size) in &writes {
                     let size = size * larger;
                     if !write(&store, &mut model, *key, size).await {
@@ -141,7 +142,7 @@ proptest! {
                     }
                 }
             }
-            *plan.lock().unwrap() = Plan::default();
+            *plan.lock() = Plan::default();
             check(&store, &model).await;
             store.close().await;
             let store = Embedded::open(folder.path(), options).unwrap();
@@ -164,7 +165,7 @@ proptest! {
             let options = EmbeddedOptions { files: faulty_beside(&plan, folder.path()), checkpoint_after, ..EmbeddedOptions::default() };
             let store = Embedded::open(folder.path(), options.clone()).unwrap();
             let mut model = BTreeMap::new();
-            *plan.lock().unwrap() = Plan { fail_in: Some(fail_in), die: true, ..Plan::default() };
+            *plan.lock() = Plan { fail_in: Some(fail_in), die: true, ..Plan::default() };
             let mut unanswered = None;
             for (key, size) in writes {
                 if !write(&store, &mut model, key, size * larger).await {
@@ -175,7 +176,7 @@ proptest! {
             let mut kept = kept.into_iter().cycle();
             power_loss(&plan, || kept.next().unwrap());
             store.close().await;
-            *plan.lock().unwrap() = Plan::default();
+            *plan.lock() = Plan::default();
             let store = Embedded::open(folder.path(), options).unwrap();
             let (mut found, mut expect) = (all(&store).await.unwrap(), values(&model));
             if let Some(key) = unanswered {
@@ -547,7 +548,7 @@ async fn a_disk_that_fills_up_unforeseen_costs_no_answered_write() {
     let options = EmbeddedOptions { files: faulty_beside(&plan, folder.path()), ..EmbeddedOptions::default() };
     let store = Embedded::open(folder.path(), options).unwrap();
     let one = create(&*store, "/a", "1").await;
-    *plan.lock().unwrap() = Plan { fail_in: Some(0), error: Some(28), ..Plan::default() };
+    *plan.lock() = Plan { fail_in: Some(0), error: Some(28), ..Plan::default() };
     let refused = store.put("/b", Bytes::from_static(b"1"), Expect::Absent, None).await;
     assert!(matches!(refused, Err(Error::NoSpace(_))), "{refused:?}");
     assert_eq!(store.get("/a").await.unwrap().0.unwrap().mod_revision, one);

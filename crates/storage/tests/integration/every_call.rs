@@ -10,13 +10,14 @@ use std::{
     path::{Path, PathBuf},
     process::{Command, Stdio},
     sync::{
-        Arc, Mutex,
+        Arc,
         atomic::{AtomicUsize, Ordering},
     },
     time::Duration,
 };
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use storage::{
     Error, Expect, Range, Store,
     conformance::create,
@@ -45,11 +46,11 @@ struct Work<'a> {
 
 impl Work<'_> {
     fn dead(&self) -> bool {
-        self.plan.lock().unwrap().dead
+        self.plan.lock().dead
     }
 
     fn calls(&self, kind: &str, name: &str) -> u32 {
-        self.plan.lock().unwrap().count(kind, name)
+        self.plan.lock().count(kind, name)
     }
 
     /// Returns the number of database syncs, under either file name.
@@ -100,10 +101,10 @@ impl Work<'_> {
             self.put(&store, &format!("/a/{n}")).await;
         }
         let _ = store.compact(store.delivered_revision()?).await;
-        self.plan.lock().unwrap().used = Some(1 << 40);
+        self.plan.lock().used = Some(1 << 40);
         let before = self.calls("rename", "store.redb");
         // With faults, the copy may never complete; without them, wait for it however slow the machine is.
-        let tries = if self.plan.lock().unwrap().faults.is_empty() { 10_000 } else { 60 };
+        let tries = if self.plan.lock().faults.is_empty() { 10_000 } else { 60 };
         for n in 0..tries {
             if n < 30 {
                 self.put(&store, &format!("/b/{n}")).await;
@@ -113,7 +114,7 @@ impl Work<'_> {
             }
             tokio::time::sleep(Duration::from_millis(3)).await;
         }
-        self.plan.lock().unwrap().used = None;
+        self.plan.lock().used = None;
         for n in 0..4 {
             self.put(&store, &format!("/c/{n}")).await;
             tokio::time::sleep(Duration::from_millis(1)).await;
@@ -127,7 +128,7 @@ impl Work<'_> {
 
     async fn restore(&self, store: &Embedded) {
         let file = self.folder.join("snapshot");
-        let fails = !self.plan.lock().unwrap().faults.is_empty();
+        let fails = !self.plan.lock().faults.is_empty();
         match store.snapshot(file.clone()).await {
             Err(_) if fails || self.dead() => return,
             made => drop(made.unwrap()),
@@ -225,7 +226,7 @@ fn calls(template: &Path) -> BTreeMap<Call, u32> {
         work.recovers(&store).await;
         store.close().await;
     });
-    let calls = plan.lock().unwrap().calls.clone();
+    let calls = plan.lock().calls.clone();
     for (kind, name) in [
         ("create", "store.redb.new"),
         ("rename", "store.redb"),
@@ -384,7 +385,7 @@ fn lost_power_after_calls_that_failed_loses_nothing_that_was_answered() {
         let plan = Plan { faults: faults.clone(), fail_in, die: true, ..Plan::default() };
         let (plan, said) = (Arc::new(Mutex::new(plan)), Mutex::new(Vec::new()));
         runtime().block_on(async {
-            let say = |line| said.lock().unwrap().push(line);
+            let say = |line| said.lock().push(line);
             let work = Work { folder: folder.path(), plan: plan.clone(), say: &say };
             let store = work.run().await;
             power_loss(&plan, || dice.roll(2) == 1);
@@ -392,7 +393,7 @@ fn lost_power_after_calls_that_failed_loses_nothing_that_was_answered() {
                 store.close().await;
             }
             let what = format!("{}, then no power after {fail_in:?} calls (case {n})", told(faults));
-            let said = said.lock().unwrap().clone();
+            let said = said.lock().clone();
             check(folder.path(), &said, &what).await;
         });
     });
@@ -406,7 +407,7 @@ fn panicking(fault: Fault) -> (Result<(), Error>, Option<Error>) {
     let plan = Arc::new(Mutex::new(Plan { faults: vec![fault.clone()], ..Plan::default() }));
     let said = Mutex::new(Vec::new());
     runtime().block_on(async {
-        let say = |line| said.lock().unwrap().push(line);
+        let say = |line| said.lock().push(line);
         let work = Work { folder: folder.path(), plan: plan.clone(), say: &say };
         let store = work.run().await.unwrap();
         let health = store.health().await;
@@ -418,7 +419,7 @@ fn panicking(fault: Fault) -> (Result<(), Error>, Option<Error>) {
         };
         store.close().await;
         drop(store);
-        let said = said.lock().unwrap().clone();
+        let said = said.lock().clone();
         check(folder.path(), &said, &fault.to_string()).await;
         (health, failed)
     })

@@ -1,7 +1,8 @@
 //! What readers of a running store see while a snapshot is restored into it.
 
-use std::sync::{Arc, Mutex, mpsc};
+use std::sync::{Arc, mpsc};
 
+use parking_lot::Mutex;
 use storage::{
     Error, Event, Revision, Sink, Store,
     cache::{Cache, CacheOptions, Decode, DecodeError, Decoded, ReadAt},
@@ -20,7 +21,7 @@ struct Pause {
 impl Sink for Pause {
     fn apply(&self, _: &[Event]) {
         self.reached.notify_one();
-        let _ = self.resume.lock().unwrap().recv();
+        let _ = self.resume.lock().recv();
     }
 
     fn progress(&self, _: Revision) {}

@@ -6,11 +6,12 @@ use std::{
     collections::BTreeMap,
     fs,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex},
+    sync::Arc,
     time::{Duration, SystemTime},
 };
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use storage::{
     Error, Expect, Range, Store,
     conformance::{Recorder, create},
@@ -258,7 +259,7 @@ async fn what_cannot_be_kept_for_a_snapshot_ends_it_and_no_write() {
     create(&*store, "/a", "1").await;
     let mut snapshot = store.read_snapshot().await.unwrap();
     let call = ("create".into(), "store.kept".into());
-    plan.lock().unwrap().faults.push(Fault { call, nth: 0, how: How::Undone, times: 1 });
+    plan.lock().faults.push(Fault { call, nth: 0, how: How::Undone, times: 1 });
     create(&*store, "/b", "1").await;
     drop(store.read_snapshot().await.unwrap());
     assert!(matches!(snapshot.next_piece(), Err(Error::Unavailable(_))));
@@ -351,14 +352,14 @@ async fn a_restore_or_a_snapshot_for_which_there_is_no_room_changes_nothing() {
     let a = store.get("/a").await.unwrap().0.unwrap().mod_revision;
     store.put("/a", Bytes::from_static(b"2"), Expect::Revision(a), None).await.unwrap();
     let (before, revision) = (all(&store).await.unwrap(), store.revision().await.unwrap());
-    plan.lock().unwrap().free = Some(4096);
+    plan.lock().free = Some(4096);
     let refused = restore_into(&store, file.clone()).await;
     assert!(matches!(refused, Err(Error::NoSpace(_))), "{refused:?}");
     let refused = store.snapshot(folder.path().join("another")).await;
     assert!(matches!(refused, Err(Error::NoSpace(_))), "{refused:?}");
-    assert_eq!(plan.lock().unwrap().count("create", "another.partial"), 0, "it is not even begun");
+    assert_eq!(plan.lock().count("create", "another.partial"), 0, "it is not even begun");
     assert_eq!((all(&store).await.unwrap(), store.revision().await.unwrap()), (before, revision));
-    plan.lock().unwrap().free = None;
+    plan.lock().free = None;
     assert_eq!(restore_into(&store, file).await.unwrap(), Restored { written: 1, deleted: 1 });
     store.close().await;
 }

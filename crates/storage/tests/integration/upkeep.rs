@@ -2,11 +2,12 @@
 
 use std::{
     path::Path,
-    sync::{Arc, Mutex},
+    sync::Arc,
     time::{Duration, Instant, SystemTime},
 };
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use storage::{
     Expect, Range, Store,
     conformance::{Recorder, create},
@@ -150,15 +151,15 @@ async fn no_copy_is_begun_for_which_there_is_no_room() {
     let store = Embedded::open(&folder.path().join("data"), options).unwrap();
     store.put("/big", Bytes::from(vec![b'x'; 1 << 20]), Expect::Absent, None).await.unwrap();
     // Enough space to copy the empty store, but not this one.
-    plan.lock().unwrap().free = Some(9 << 20);
-    let count = |kind, name| plan.lock().unwrap().count(kind, name);
+    plan.lock().free = Some(9 << 20);
+    let count = |kind, name| plan.lock().count(kind, name);
     let made = count("create", "store.redb.new");
     let looked = count("free", "data");
     while count("free", "data") < looked + 5 {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
     assert_eq!(count("create", "store.redb.new"), made, "it looks, and leaves it");
-    plan.lock().unwrap().free = None;
+    plan.lock().free = None;
     while count("rename", "store.redb") < 2 {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }

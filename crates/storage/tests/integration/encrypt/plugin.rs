@@ -1,15 +1,9 @@
 //! A KMS plugin on a Unix socket that supports both protocol versions.
 
-use std::{
-    collections::HashMap,
-    convert::Infallible,
-    future::Future,
-    path::Path,
-    pin::Pin,
-    sync::{Arc, Mutex},
-};
+use std::{collections::HashMap, convert::Infallible, future::Future, path::Path, pin::Pin, sync::Arc};
 
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use parking_lot::Mutex;
 use prost::Message;
 use tokio::net::UnixListener;
 use tonic::{Code, Request, Response, Status, body::Body};
@@ -144,11 +138,11 @@ impl Plugin {
     }
 
     pub(crate) fn set(&self, mood: Mood) {
-        self.state.lock().unwrap().mood = mood;
+        self.state.lock().mood = mood;
     }
 
     pub(crate) fn state(&self) -> State {
-        self.state.lock().unwrap().clone()
+        self.state.lock().clone()
     }
 }
 
@@ -177,7 +171,7 @@ async fn answer(
     Ok(match &*method {
         "Status" => {
             let service = tower::service_fn(move |_: Request<Empty>| -> Answered<Told> {
-                let state = state.lock().unwrap().clone();
+                let state = state.lock().clone();
                 let version = if state.mood == Mood::Lying { "v9" } else { "v2" };
                 let told = Told { version: version.into(), healthz: state.healthz, key_id: state.key_id };
                 said(state.mood, Ok(told))
@@ -187,7 +181,7 @@ async fn answer(
         method => {
             let encrypt = method == "Encrypt";
             let service = tower::service_fn(move |asked: Request<Asked>| -> Answered<Answer> {
-                let mut state = state.lock().unwrap();
+                let mut state = state.lock();
                 let result = crypt(&mut state, encrypt, asked.into_inner());
                 said(state.mood, result)
             });
@@ -201,13 +195,13 @@ async fn answer_first(state: Arc<Mutex<State>>, method: &str, request: http::Req
     if method == "Version" {
         let service = tower::service_fn(move |asked: Request<FirstAsked>| -> Answered<Version> {
             assert_eq!(asked.into_inner().version, "v1beta1");
-            said(state.lock().unwrap().mood, Ok(Version { version: "v1beta1".into() }))
+            said(state.lock().mood, Ok(Version { version: "v1beta1".into() }))
         });
         return tonic::server::Grpc::new(tonic_prost::ProstCodec::default()).unary(service, request).await;
     }
     let encrypt = method == "Encrypt";
     let service = tower::service_fn(move |asked: Request<FirstAsked>| -> Answered<FirstAnswer> {
-        let mut state = state.lock().unwrap();
+        let mut state = state.lock();
         let FirstAsked { version, text } = asked.into_inner();
         assert_eq!(version, "v1beta1");
         let turned = FirstAnswer { text: turn(&state, &text) };

@@ -1,10 +1,8 @@
 //! The etcd backend against a real kine on SQLite. `KINE` names its binary.
 
-use std::{
-    process::Child,
-    sync::{Arc, Mutex},
-};
+use std::{process::Child, sync::Arc};
 
+use parking_lot::Mutex;
 use storage::{Store, conformance};
 
 use super::connect;
@@ -45,7 +43,7 @@ async fn kine_passes_the_suite() {
     conformance::server_requests(async || {
         let kine = Kine::start();
         let url = kine.url.clone();
-        *running.lock().unwrap() = Some(kine);
+        *running.lock() = Some(kine);
         let store = connect(&url).await;
         let health = store.get("/registry/health").await.unwrap().0.expect("kine writes this key");
         store.delete(&health.key, health.mod_revision).await.unwrap();

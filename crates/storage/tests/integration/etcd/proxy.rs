@@ -1,10 +1,11 @@
 //! A TCP proxy that can be disconnected.
 
 use std::sync::{
-    Arc, Mutex,
+    Arc,
     atomic::{AtomicU16, Ordering},
 };
 
+use parking_lot::Mutex;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt, copy_bidirectional},
     net::{TcpListener, TcpStream},
@@ -32,7 +33,7 @@ impl Proxy {
         };
         tokio::spawn(async move {
             while let Ok((mut client, _)) = listener.accept().await {
-                if let Some(connections) = connections.lock().unwrap().as_mut() {
+                if let Some(connections) = connections.lock().as_mut() {
                     let to = target.load(Ordering::SeqCst);
                     connections.spawn(async move {
                         let Ok(mut server) = TcpStream::connect(("127.0.0.1", to)).await else { return };
@@ -56,13 +57,13 @@ impl Proxy {
 
     /// Rejects new connections, and waits until the open ones are closed.
     pub(crate) async fn disconnect(&self) {
-        let mut open = self.connections.lock().unwrap().take().expect("it is connected");
+        let mut open = self.connections.lock().take().expect("it is connected");
         open.shutdown().await;
     }
 
     /// Accepts connections again.
     pub(crate) fn resume(&self) {
-        self.connections.lock().unwrap().get_or_insert_default();
+        self.connections.lock().get_or_insert_default();
     }
 }
 

@@ -9,14 +9,14 @@ use std::{
     path::{Path, PathBuf},
     str::FromStr,
     sync::{
-        Arc, Mutex,
+        Arc,
         atomic::{AtomicU64, Ordering},
     },
 };
 
+use parking_lot::Mutex;
 use redb::StorageBackend;
 use storage::embedded::{FileSystem, LocalFiles};
-use thread_safe::lock;
 
 /// The disk's atomic write unit, and the unit the OS writes back when any part of it changes.
 const SECTOR: usize = 512;
@@ -143,7 +143,7 @@ pub(crate) fn faulty_beside(plan: &Arc<Mutex<Plan>>, beside: &Path) -> Arc<Fault
 /// Simulates a power loss. `kept` decides which unsynced sectors survive. Of the unsynced directory changes, the
 /// earliest survive.
 pub(crate) fn power_loss(plan: &Mutex<Plan>, mut kept: impl FnMut() -> bool) {
-    let mut plan = plan.lock().unwrap();
+    let mut plan = plan.lock();
     for Sector { file, offset, before, .. } in std::mem::take(&mut plan.unsynced).into_iter().rev() {
         if !kept() {
             let len = file.metadata().unwrap().len().saturating_sub(offset).min(before.len() as u64) as usize;
@@ -219,7 +219,7 @@ fn call<T>(
     whole: impl FnOnce() -> io::Result<T>,
 ) -> io::Result<T> {
     let (how, error, dead) = {
-        let mut plan = lock(plan);
+        let mut plan = plan.lock();
         let how = plan.step(kind, name, changes);
         (how, plan.error(), plan.dead)
     };
@@ -280,7 +280,7 @@ impl FileSystem for FaultyFiles {
             // Use a new file, so that the previous one can be restored intact.
             LocalFiles.remove(path)?;
             let made = self.handle(path, LocalFiles.create(path)?)?;
-            lock(&self.plan).names.push(Name { path: path.into(), to: None, before });
+            self.plan.lock().names.push(Name { path: path.into(), to: None, before });
             Ok(made)
         })
     }
@@ -293,7 +293,7 @@ impl FileSystem for FaultyFiles {
         self.call("rename", to, true, || {
             let before = self.keep(to)?;
             LocalFiles.rename(from, to)?;
-            lock(&self.plan).names.push(Name { path: to.into(), to: Some(from.into()), before });
+            self.plan.lock().names.push(Name { path: to.into(), to: Some(from.into()), before });
             Ok(())
         })
     }
@@ -303,7 +303,7 @@ impl FileSystem for FaultyFiles {
             let before = self.keep(to)?;
             let shared = LocalFiles.share(from, to)?;
             if shared {
-                lock(&self.plan).names.push(Name { path: to.into(), to: None, before });
+                self.plan.lock().names.push(Name { path: to.into(), to: None, before });
             }
             Ok(shared)
         })
@@ -314,7 +314,7 @@ impl FileSystem for FaultyFiles {
             let before = self.keep(path)?;
             LocalFiles.remove(path)?;
             if before.is_some() {
-                lock(&self.plan).names.push(Name { path: path.into(), to: None, before });
+                self.plan.lock().names.push(Name { path: path.into(), to: None, before });
             }
             Ok(())
         })
@@ -326,19 +326,19 @@ impl FileSystem for FaultyFiles {
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         self.call("sync_dir", dir, true, || {
-            let mut plan = lock(&self.plan);
+            let mut plan = self.plan.lock();
             plan.names.retain(|name| name.path.parent() != Some(dir));
             Ok(())
         })
     }
 
     fn used(&self, path: &Path) -> io::Result<u64> {
-        let used = self.call("used", path, false, || Ok(lock(&self.plan).used))?;
+        let used = self.call("used", path, false, || Ok(self.plan.lock().used))?;
         used.map_or_else(|| LocalFiles.used(path), Ok)
     }
 
     fn free(&self, dir: &Path) -> io::Result<u64> {
-        let free = self.call("free", dir, false, || Ok(lock(&self.plan).free))?;
+        let free = self.call("free", dir, false, || Ok(self.plan.lock().free))?;
         free.map_or_else(|| LocalFiles.free(dir), Ok)
     }
 }
@@ -346,7 +346,7 @@ impl FileSystem for FaultyFiles {
 impl Faulty {
     fn write_part(&self, offset: u64, data: &[u8]) -> io::Result<()> {
         let size = self.disk.len()?;
-        let mut plan = lock(&self.plan);
+        let mut plan = self.plan.lock();
         for at in (0..data.len()).step_by(SECTOR) {
             let from = offset + at as u64;
             let mut before = vec![0; SECTOR.min(data.len() - at)];
@@ -380,11 +380,11 @@ impl StorageBackend for Faulty {
     fn sync_data(&self) -> io::Result<()> {
         let mine = |sector: &Sector| sector.inode == self.inode;
         let fail = || {
-            lock(&self.plan).unsynced.iter_mut().filter(|sector| mine(sector)).for_each(|s| s.forgotten = true);
+            self.plan.lock().unsynced.iter_mut().filter(|sector| mine(sector)).for_each(|s| s.forgotten = true);
             Ok(())
         };
         call(&self.plan, ("sync_data", &self.name, true), fail, || {
-            lock(&self.plan).unsynced.retain(|sector| !mine(sector) || sector.forgotten);
+            self.plan.lock().unsynced.retain(|sector| !mine(sector) || sector.forgotten);
             Ok(())
         })
     }
