@@ -2,8 +2,8 @@
 
 use std::ffi::OsString;
 
+use ::flags::{Flag, width, wrap};
 use configuration::flags;
-use flags::{Flag, width, wrap};
 
 use super::{COMMANDS, Command, has_data_dir};
 

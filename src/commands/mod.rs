@@ -28,6 +28,7 @@ use std::{
     process::ExitCode,
 };
 
+use ::flags::{Flag, FlagError, Parsed};
 use anyhow::{Context as _, Result, anyhow, ensure};
 use assembly::build_info;
 use configuration::{
@@ -35,7 +36,6 @@ use configuration::{
     flags::{self, AddedFlags, VARIABLE},
     owner::Handover,
 };
-use flags::{Flag, FlagError, Parsed};
 use registry::features::Versions;
 
 /// A subcommand. Each also takes the server's flags, which tell it where the data, the store and the keys are.

@@ -1,8 +1,8 @@
 //! The `reference` subcommand: the man page and docs/reference/flags.md, generated from the tables of commands and flags.
 
+use ::flags::{Flag, Parsed, wrap};
 use anyhow::{Result, bail};
 use configuration::{VERSION, flags};
-use flags::{Flag, Parsed, wrap};
 
 use super::{
     COMMANDS, Command,

@@ -7,13 +7,13 @@ use std::{
     process::ExitStatus,
 };
 
-use ::run_as::{Progress, RunAs};
-use anyhow::{Context as _, Result, bail};
-use configuration::flags;
-use flags::{
+use ::flags::{
     Flag, Parsed,
     ValueKind::{Bool, String as Text, Strings},
 };
+use ::run_as::{Progress, RunAs};
+use anyhow::{Context as _, Result, bail};
+use configuration::flags;
 use futures_util::future::select_all;
 use generic_server::logging::escaped;
 use outbound::KubeconfigFiles;

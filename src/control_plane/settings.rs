@@ -2,12 +2,12 @@
 
 use std::{ffi::OsString, fs, io};
 
+use ::flags::Parsed;
 use assembly::instance;
 use configuration::{
     config::Config,
     flags::{self, FLAGS},
 };
-use flags::Parsed;
 use rcgen::KeyPair;
 use tempfile::TempDir;
 

@@ -4,6 +4,7 @@
 use apimachinery::{
     Map, Value,
     codec::json,
+    go_text::go_type,
     meta::{
         field_error::{FieldError, aggregate},
         go_text, selector, validation,
@@ -11,8 +12,6 @@ use apimachinery::{
     value::Path,
 };
 use outbound::{KnownKinds, ReviewKind, decode_review, stated_kind};
-
-use generic_server::custom::go_type;
 
 /// An error in a converted object.
 #[derive(Debug, PartialEq)]

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use flags::Parsed;
+use ::flags::Parsed;
 
 use crate::flags;
 

@@ -120,11 +120,11 @@ fn a_certificate_that_no_longer_fits_is_made_anew_by_the_same_authority() {
     let folder = tempfile::tempdir().expect("a folder");
     let before = Pki::ensure(&options(folder.path())).expect("is made");
     let authority = fs::read(&before.client_ca).expect("a file");
-    let serving = fs::read(&before.tls.default.certificate).expect("a file");
+    let certificate = fs::read(&before.tls.default.certificate).expect("a file");
     let other_network = serving(folder.path(), |it| it.service_addresses = vec![ip("10.96.0.1")]);
     let after = Pki::ensure(&other_network).expect("is renewed");
     assert_eq!(fs::read(&after.client_ca).expect("a file"), authority);
-    assert_ne!(fs::read(&after.tls.default.certificate).expect("a file"), serving);
+    assert_ne!(fs::read(&after.tls.default.certificate).expect("a file"), certificate);
 
     // A key that does not match its certificate, as after a crash between two writes.
     fs::copy(&after.proxy_client.key, &after.tls.default.key).expect("copies");

@@ -10,7 +10,6 @@ use std::{
 use apimachinery::{Value, meta::kind_of};
 
 use crate::{
-    crate::sandbox::Sandbox,
     boundary::Boundary,
     catalogue::Catalogue,
     document::{Deliveries, Delivery, Document},
@@ -23,6 +22,7 @@ use crate::{
     output::{Progress, counted},
     render::{self, Bundle, RemoteCharts, Renderer, Request},
     revise::Reviser,
+    sandbox::Sandbox,
     settings::{ListedUnit, Settings},
     threads,
     variables::{self, Variables},

@@ -10,8 +10,8 @@ use apimachinery::{Str, meta::GvkRef};
 use aws_lc_rs::digest;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 pub use columns::Columns;
+pub use scale::ScalePaths;
 pub(crate) use scale::unreadable_scale;
-pub use scale::{ScalePaths, go_type};
 pub use strategy::{CustomStrategy, CustomVersion, Hooks};
 
 /// Returns the hash by which discovery shows the storage version.

@@ -1,6 +1,6 @@
 //! Checks that the defaults in the help are true: passing one changes nothing.
 
-use flags::{Flag, ValueKind};
+use ::flags::{Flag, ValueKind};
 
 use super::Config;
 use crate::flags::{self, FLAGS};

@@ -14,7 +14,7 @@ use std::{
     path::{Component, Path, PathBuf},
 };
 
-use flags::Parsed;
+use ::flags::Parsed;
 use serde::{Deserialize, Serialize};
 
 pub use self::{

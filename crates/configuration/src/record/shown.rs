@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, path::PathBuf};
 
-use flags::{Parsed, ValueKind};
+use ::flags::{Parsed, ValueKind};
 
 use crate::flags::{self, FLAGS};
 

@@ -2,7 +2,7 @@
 
 use std::ffi::OsString;
 
-use flags::{Flag, ValueKind};
+use ::flags::{Flag, ValueKind};
 
 use super::*;
 

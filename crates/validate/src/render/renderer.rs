@@ -10,10 +10,10 @@ use std::{
 
 use super::chart_copy::MAX_BYTES;
 use crate::{
-    crate::sandbox::Sandbox,
     boundary::Boundary,
     git,
     program::{self, Failure},
+    sandbox::Sandbox,
 };
 
 /// The address space of a renderer, of which Go reserves a part without using it.

@@ -364,7 +364,7 @@ async fn a_kms_plugin_that_fails_is_told_and_harms_only_what_needs_it() {
     plugin.set(Mood::Well);
     assert_eq!(read(&*other, KEY).await.unwrap(), VALUE);
     // The plugin's key rotates: a new server writes with the new key and reports old values as stale.
-    plugin.state.lock().key_id = "two".into();
+    plugin.state.lock().unwrap().key_id = "two".into();
     let encryption = setup.load(&[("secrets", &setup.kms())]);
     well(&encryption).await;
     let store = encryption.wrap(setup.memory.clone(), "", "secrets");
@@ -372,7 +372,7 @@ async fn a_kms_plugin_that_fails_is_told_and_harms_only_what_needs_it() {
     assert!(store.is_stale(KEY).await.unwrap());
     create(&*store, "/registry/secrets/three", VALUE).await;
     assert!(!store.is_stale("/registry/secrets/three").await.unwrap());
-    plugin.state.lock().healthz = "sealed".into();
+    plugin.state.lock().unwrap().healthz = "sealed".into();
     let encryption = setup.load(&[("secrets", &setup.kms())]);
     for _ in 0..3000 {
         if encryption.kms_health()[0].1.clone().is_err_and(|error| error == KmsError::Healthz("sealed".to_owned())) {
@@ -398,20 +398,20 @@ async fn kms_responses_are_checked() {
     let setup = Setup::new();
     let plugin = setup.plugin();
     let load = || setup.load(&[("secrets", &setup.kms())]);
-    plugin.state.lock().other_key_id = Some("two".into());
+    plugin.state.lock().unwrap().other_key_id = Some("two".into());
     assert!(first_failure(&load()).await.contains("Status and Encrypt name different keys"));
-    plugin.state.lock().other_key_id = None;
-    plugin.state.lock().annotation = "version".into();
+    plugin.state.lock().unwrap().other_key_id = None;
+    plugin.state.lock().unwrap().annotation = "version".into();
     assert!(first_failure(&load()).await.contains("failed to validate annotations"));
-    plugin.state.lock().annotation = "version.example.com".into();
+    plugin.state.lock().unwrap().annotation = "version.example.com".into();
     for key_id in [String::new(), "k".repeat(1025)] {
-        let valid = std::mem::replace(&mut plugin.state.lock().key_id, key_id);
+        let valid = std::mem::replace(&mut plugin.state.lock().unwrap().key_id, key_id);
         let failure = first_failure(&load()).await;
         assert!(failure.contains("failed to validate key id"), "{failure}");
-        plugin.state.lock().key_id = valid;
+        plugin.state.lock().unwrap().key_id = valid;
     }
     // A plugin that reports a problem but works still serves writes.
-    plugin.state.lock().healthz = "degraded".into();
+    plugin.state.lock().unwrap().healthz = "degraded".into();
     let encryption = load();
     assert_eq!(first_failure(&encryption).await, "got unexpected healthz status: degraded");
     create(&*encryption.wrap(setup.memory.clone(), "", "secrets"), KEY, VALUE).await;

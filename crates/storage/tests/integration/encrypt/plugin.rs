@@ -1,9 +1,15 @@
 //! A KMS plugin on a Unix socket that supports both protocol versions.
 
-use std::{collections::HashMap, convert::Infallible, future::Future, path::Path, pin::Pin, sync::Arc};
+use std::{
+    collections::HashMap,
+    convert::Infallible,
+    future::Future,
+    path::Path,
+    pin::Pin,
+    sync::{Arc, Mutex},
+};
 
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use parking_lot::Mutex;
 use prost::Message;
 use tokio::net::UnixListener;
 use tonic::{Code, Request, Response, Status, body::Body};
@@ -138,11 +144,11 @@ impl Plugin {
     }
 
     pub(crate) fn set(&self, mood: Mood) {
-        self.state.lock().mood = mood;
+        self.state.lock().unwrap().mood = mood;
     }
 
     pub(crate) fn state(&self) -> State {
-        self.state.lock().clone()
+        self.state.lock().unwrap().clone()
     }
 }
 
@@ -171,7 +177,7 @@ async fn answer(
     Ok(match &*method {
         "Status" => {
             let service = tower::service_fn(move |_: Request<Empty>| -> Answered<Told> {
-                let state = state.lock().clone();
+                let state = state.lock().unwrap().clone();
                 let version = if state.mood == Mood::Lying { "v9" } else { "v2" };
                 let told = Told { version: version.into(), healthz: state.healthz, key_id: state.key_id };
                 said(state.mood, Ok(told))
@@ -181,7 +187,7 @@ async fn answer(
         method => {
             let encrypt = method == "Encrypt";
             let service = tower::service_fn(move |asked: Request<Asked>| -> Answered<Answer> {
-                let mut state = state.lock();
+                let mut state = state.lock().unwrap();
                 let result = crypt(&mut state, encrypt, asked.into_inner());
                 said(state.mood, result)
             });
@@ -195,13 +201,13 @@ async fn answer_first(state: Arc<Mutex<State>>, method: &str, request: http::Req
     if method == "Version" {
         let service = tower::service_fn(move |asked: Request<FirstAsked>| -> Answered<Version> {
             assert_eq!(asked.into_inner().version, "v1beta1");
-            said(state.lock().mood, Ok(Version { version: "v1beta1".into() }))
+            said(state.lock().unwrap().mood, Ok(Version { version: "v1beta1".into() }))
         });
         return tonic::server::Grpc::new(tonic_prost::ProstCodec::default()).unary(service, request).await;
     }
     let encrypt = method == "Encrypt";
     let service = tower::service_fn(move |asked: Request<FirstAsked>| -> Answered<FirstAnswer> {
-        let mut state = state.lock();
+        let mut state = state.lock().unwrap();
         let FirstAsked { version, text } = asked.into_inner();
         assert_eq!(version, "v1beta1");
         let turned = FirstAnswer { text: turn(&state, &text) };
