@@ -6,7 +6,6 @@ use std::{fs::File, io::Read as _, ops::ControlFlow, path::Path};
 use anyhow::{Result, bail, ensure};
 use configuration::record::{self, ENCRYPTION};
 use flags::Parsed;
-use generic_server::config_files;
 use storage::{Revision, embedded, encrypt::Keyring};
 
 use super::{
@@ -116,7 +115,7 @@ pub(super) fn verify_each(
     } else {
         observe("verifying checksums", 0)?;
         verify_snapshot(file, path)?;
-        (None, 0..metadata.len(), flags.and_then(|flags| config_files::read(flags.text(ENCRYPTION).as_ref()).ok()))
+        (None, 0..metadata.len(), flags.and_then(|flags| files::read(flags.text(ENCRYPTION).as_ref()).ok()))
     };
     let record = manifest.as_ref().map(Manifest::record);
     let prefix = record.as_ref().map(|record| prefix(&record.parsed())).or(flags.map(prefix)).unwrap_or_default();

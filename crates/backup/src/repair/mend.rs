@@ -9,7 +9,6 @@ use std::{
 
 use anyhow::Result;
 use configuration::record::{ENCRYPTION, RECORD, Record};
-use generic_server::config_files;
 use pki::{REVOKED, Revocations};
 use platform::owner::Owner;
 
@@ -20,7 +19,7 @@ use crate::{
     cannot,
     create::stopped_files,
     damage::{self, Difference},
-    files::{Files, read_root_keys},
+    files::{self, Files, read_root_keys},
     inventory::Inventory,
     keys::{KeyFile, KeyPair, are_all_gone},
     parent, references,
@@ -155,7 +154,7 @@ impl Mender<'_> {
     /// Copies a file, if the service's user can read it.
     fn copy(&self, from: &Path, to: &Path) -> Result<()> {
         let is_allowed = Owner::of(self.repair.old).is_none_or(|owner| owner.can_read(from));
-        config_files::read(from).ok().filter(|_| is_allowed).map_or(Ok(()), |content| write(to, &content))
+        files::read(from).ok().filter(|_| is_allowed).map_or(Ok(()), |content| write(to, &content))
     }
 
     fn flag_files(&mut self, files: &Files) -> Result<Option<PathBuf>> {
@@ -174,7 +173,7 @@ impl Mender<'_> {
         let mut seen = BTreeSet::new();
         for Difference { flag, path, damage } in differences.iter().filter(|it| seen.insert(it.path.clone())) {
             let (shown, is_encryption) = (path.display(), flag == ENCRYPTION);
-            if is_encryption && config_files::read(path).is_ok_and(|content| is_used(&content)) {
+            if is_encryption && files::read(path).is_ok_and(|content| is_used(&content)) {
                 continue; // the server has reloaded it
             }
             // A key with a flipped bit is still a valid key, so the one that the server used last is preferred.
