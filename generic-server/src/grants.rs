@@ -145,7 +145,7 @@ impl Grant {
     }
 
     /// Returns whether it has been withdrawn.
-    pub fn is_withdrawn(&self) -> bool {
+    pub(crate) fn is_withdrawn(&self) -> bool {
         self.withdrawal.is_done.load(Ordering::SeqCst)
     }
 }

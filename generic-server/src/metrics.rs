@@ -274,7 +274,7 @@ fn by_kind(registry: &Registry, name: &str, help: &str) -> InProgress {
 pub struct Terminated(pub &'static str);
 
 /// `/metrics`
-pub struct MetricsEndpoint(pub Arc<Metrics>, pub MetricsFilter);
+pub(crate) struct MetricsEndpoint(pub Arc<Metrics>, pub MetricsFilter);
 
 #[async_trait]
 impl Endpoint for MetricsEndpoint {

@@ -9,11 +9,11 @@ use http::Extensions;
 
 /// A request extension indicating that CBOR is enabled (the CBORServingAndStorage feature gate).
 #[derive(Clone, Copy, Debug)]
-pub struct ServesCbor;
+pub(crate) struct ServesCbor;
 
 impl ServesCbor {
     /// Returns whether the server serves CBOR.
-    pub fn is_in(extensions: &Extensions) -> bool {
+    pub(crate) fn is_in(extensions: &Extensions) -> bool {
         extensions.get::<ServesCbor>().is_some()
     }
 }
@@ -23,12 +23,12 @@ const BASE_MEDIA: &[Media] = &[Media::Json, Media::Yaml, Media::Protobuf];
 const ALL_MEDIA: &[Media] = &[Media::Json, Media::Yaml, Media::Protobuf, Media::Cbor];
 
 /// Returns the encodings that the body of a request with these extensions may have.
-pub fn readable_media(extensions: &Extensions) -> &'static [Media] {
+pub(crate) fn readable_media(extensions: &Extensions) -> &'static [Media] {
     if ServesCbor::is_in(extensions) { ALL_MEDIA } else { BASE_MEDIA }
 }
 
 /// Returns the encoding that a Content-Type names, if it is allowed. A missing header means JSON.
-pub fn request_media(header: Option<&str>, allowed: &[Media]) -> Option<Media> {
+pub(crate) fn request_media(header: Option<&str>, allowed: &[Media]) -> Option<Media> {
     let header = header.unwrap_or("");
     if header.is_empty() {
         return Some(Media::Json);

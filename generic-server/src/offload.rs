@@ -24,15 +24,15 @@ use tokio::runtime;
 use self::turns::{Ticket, Turns};
 
 /// The maximum size in bytes of a body processed inline, provided it has at most [`VALUES`] values.
-pub const INLINE: usize = 64 << 10;
+pub(crate) const INLINE: usize = 64 << 10;
 
 /// Request bodies with more values than this are offloaded regardless of size. The worst case is tiny items with many
 /// validation errors: each takes up to 10 microseconds, including the messages (64 KiB of empty topology constraints,
 /// containers, or service ports takes 130 ms). This many values take 5 ms; switching threads takes 1% of that.
-pub const VALUES: usize = 512;
+pub(crate) const VALUES: usize = 512;
 
 /// The queue key for rendering objects for requests that were admitted earlier. Watches and conversions share it.
-pub const SHOWN: &str = "";
+pub(crate) const SHOWN: &str = "";
 
 static TURNS: LazyLock<Turns> = LazyLock::new(|| Turns::new(platform::capacity::cpus()));
 

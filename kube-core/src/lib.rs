@@ -27,12 +27,10 @@ mod review;
 mod row;
 mod server;
 pub mod service_accounts;
-#[doc(hidden)]
 pub mod simulated;
 mod strategy;
 pub mod subresources;
 mod validation;
-#[doc(hidden)]
 pub mod workload_pods;
 
 pub use compatible::{resources_as, resources_for, resources_of};

@@ -48,7 +48,6 @@ const NOT_LISTED: &str = "you may not list them";
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
 /// How a server looks after custom resources when their CRD is changed or deleted.
-#[non_exhaustive]
 pub struct Safeguards {
     /// Decides who is told about objects: those who may list them in all namespaces.
     pub authorizer: Arc<dyn Authorizer>,

@@ -24,7 +24,6 @@ const MAX_VERSIONS: usize = 16;
 
 /// What can happen to an object, the worst first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum EffectKind {
     /// The version that it is stored in is removed.
     Stranded,
@@ -46,7 +45,6 @@ pub enum EffectKind {
 
 /// One consequence for an object.
 #[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
 pub struct Effect {
     /// What happens.
     pub kind: EffectKind,

@@ -14,7 +14,6 @@ use super::{
 };
 
 /// What becomes of an object in another version.
-#[non_exhaustive]
 pub struct RoundTrip {
     /// The object in that version, pruned and defaulted.
     pub converted: Value,

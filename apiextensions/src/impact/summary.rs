@@ -63,7 +63,7 @@ impl Impact {
     }
 
     /// Counts a value that cannot be decoded.
-    pub fn add_unreadable(&mut self) {
+    pub(crate) fn add_unreadable(&mut self) {
         self.objects += 1;
         self.unreadable += 1;
     }
@@ -74,13 +74,13 @@ impl Impact {
     }
 
     /// Returns whether any object loses a stored value.
-    pub fn loses_data(&self) -> bool {
+    pub(crate) fn loses_data(&self) -> bool {
         use EffectKind::{Lost, LostThrough, Stranded};
         self.tallies.keys().any(|(kind, ..)| matches!(kind, Stranded | Lost | LostThrough))
     }
 
     /// Returns whether all objects were examined, as far as is possible without a webhook.
-    pub fn is_complete(&self) -> bool {
+    pub(crate) fn is_complete(&self) -> bool {
         let skips_versions = self.tallies.keys().any(|(kind, ..)| *kind == EffectKind::TooManyVersions);
         self.stopped.is_none() && self.unreadable == 0 && !skips_versions
     }

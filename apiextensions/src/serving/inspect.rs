@@ -13,7 +13,6 @@ use super::{BUILT_IN_PATHS, CreateGate, Dependencies, Webhook, has_names, rows, 
 use crate::definition::Definition;
 
 /// What a server would make of a stored CRD.
-#[non_exhaustive]
 pub struct Inspection {
     /// The lister of its objects, whose cache is not started; `None` if the CRD would not be served.
     pub lister: Option<Arc<Lister>>,

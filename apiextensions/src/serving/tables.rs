@@ -82,5 +82,5 @@ fn with(
     let overlaps =
         |row: &Resource| built_in.iter().any(|own| own.row.version == row.version || own.row.kind == row.kind);
     rows.retain(|entry| !overlaps(&entry.row));
-    table.with_custom_as(resource, rows, visibility)
+    table.with_custom(resource, rows, visibility)
 }

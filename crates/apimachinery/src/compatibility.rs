@@ -50,7 +50,7 @@ pub fn set_minimum(minor: u32) {
 pub struct Addition(u32);
 
 /// The formats `k8s-short-name` and `k8s-long-name`.
-pub const NAME_FORMATS: Addition = Addition(34);
+pub(crate) const NAME_FORMATS: Addition = Addition(34);
 /// cel-go's extension for lists, with `sort`, `distinct` and others.
 pub const CEL_LISTS: Addition = Addition(34);
 /// CEL's `includes`, outside device selectors.

@@ -12,7 +12,7 @@ mod untyped;
 
 use std::sync::Arc;
 
-pub use document::{DocumentError, Unregistered, declared_type, read_document, type_text};
+pub use document::{DocumentError, Unregistered, declared_type, read_document};
 pub use fold::unmarshal;
 pub use near_miss::{nearest, suggestion};
 pub use redact::redact_urls;

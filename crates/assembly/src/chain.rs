@@ -8,7 +8,7 @@ mod authorization;
 pub(crate) mod continuous;
 mod controllers;
 pub mod encryption;
-pub mod environment;
+pub(crate) mod environment;
 mod front;
 mod health;
 pub mod identity;

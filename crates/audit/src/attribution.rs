@@ -9,7 +9,6 @@ use parking_lot::Mutex;
 
 /// Who is responsible if a request fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Party {
     /// This server, with what it needs to serve an object: authorizers, the store and conversion. It is the default.
     Server,

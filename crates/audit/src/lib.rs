@@ -28,7 +28,7 @@ mod recorder;
 pub use ack::Ack;
 pub use attribution::Party;
 pub use auditor::Auditor;
-pub use event::{Document, Event, Failure, ObjectReference, Stage, User};
+pub use event::{Document, Event, Stage, User};
 pub use latency::Layer;
 pub use level::Level;
 pub use metrics::Metrics;

@@ -30,7 +30,7 @@ impl<'a> AuthError<'a> {
     }
 
     /// Returns the variant that [`encode`](Self::encode) was given.
-    pub fn decode(error: &'a str) -> Self {
+    pub(crate) fn decode(error: &'a str) -> Self {
         error.strip_prefix(PREFIX).map_or(AuthError::Failed(error), AuthError::Undecided)
     }
 }

@@ -57,7 +57,7 @@ impl Expressions {
 
 /// An expression compile error, with upstream's message.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ExpressionError {
+pub(crate) enum ExpressionError {
     /// The expression is invalid.
     Invalid(String),
     /// The expression cannot be prepared for evaluation.
@@ -79,7 +79,7 @@ static USER: LazyLock<Arc<Decl>> = LazyLock::new(|| {
 ///
 /// # Errors
 /// The expression does not compile.
-pub fn claims_expression(text: &Str, is_condition: bool) -> Result<Expression, ExpressionError> {
+pub(crate) fn claims_expression(text: &Str, is_condition: bool) -> Result<Expression, ExpressionError> {
     compile(&Env::new().variable_with("claims", &CLAIMS), text, is_condition)
 }
 
@@ -87,7 +87,7 @@ pub fn claims_expression(text: &Str, is_condition: bool) -> Result<Expression, E
 ///
 /// # Errors
 /// The expression does not compile.
-pub fn user_expression(text: &Str) -> Result<Expression, ExpressionError> {
+pub(crate) fn user_expression(text: &Str) -> Result<Expression, ExpressionError> {
     compile(&Env::new().variable_with("user", &USER), text, true)
 }
 
@@ -201,7 +201,7 @@ pub(crate) fn user_value(user: &User) -> cel::Value {
 }
 
 /// Returns whether an expression reads `claims.NAME` or `claims.?NAME`.
-pub fn reads_claim(text: &str, name: &str) -> bool {
+pub(crate) fn reads_claim(text: &str, name: &str) -> bool {
     syntax::parse(text).is_ok_and(|parsed| reads(&parsed.expr, name))
 }
 

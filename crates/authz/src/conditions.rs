@@ -24,7 +24,7 @@ impl Conditions {
     ///
     /// # Errors
     /// Returns all errors in the conditions.
-    pub fn compile(texts: &[Str], path: &str, selectors: SelectorSupport) -> Result<Self, Vec<FieldError>> {
+    pub(crate) fn compile(texts: &[Str], path: &str, selectors: SelectorSupport) -> Result<Self, Vec<FieldError>> {
         if texts.len() > MAX_CONDITIONS {
             return Err(vec![FieldError::too_many(path, texts.len(), MAX_CONDITIONS)]);
         }

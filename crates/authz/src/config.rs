@@ -41,7 +41,7 @@ pub enum AuthorizerType {
 
 impl AuthorizerType {
     /// All types, sorted by name.
-    pub const ALL: [AuthorizerType; 6] = [
+    pub(crate) const ALL: [AuthorizerType; 6] = [
         AuthorizerType::Abac,
         AuthorizerType::AlwaysAllow,
         AuthorizerType::AlwaysDeny,

@@ -44,7 +44,6 @@ use configuration::{config::Config, record};
 pub use create::{backup, backup_to_scratch, refuse_damaged_files, refuse_outdated_store};
 pub use damage::StartErrors;
 pub use encrypted::{Encryptor, backup_encrypted};
-#[doc(hidden)]
 pub use file_hashes::file_hashes;
 use generic_server::transport::{Lifecycle, Usage};
 pub use inventory::recorded_authorities;

@@ -61,7 +61,7 @@ impl Repair<'_> {
         let saved = file.map(|file| archive::read(file, &mut |_, _| Ok(()))).transpose()?;
         let saved_store = self.backup.map(|(_, restored)| restored.join(STORE));
         let (old, new) = (self.old.join(STORE), self.new.join(STORE));
-        let repaired = embedded::repair_with_search(&old, &new, saved_store.as_deref(), &mut |it| search.values(it))?;
+        let repaired = embedded::repair(&old, &new, saved_store.as_deref(), &mut |it| search.values(it))?;
         let (inventory, mut lines) = (Inventory::load(self.old), Vec::new());
         if let Some(store) = saved_store.filter(|_| !repaired.shares_writes) {
             match self.is_same_cluster(&store, saved.as_ref(), &inventory)? {

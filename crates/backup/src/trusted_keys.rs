@@ -13,7 +13,6 @@ use super::{archive, files::read_root_keys};
 
 /// The root keys that a data directory or a backup trusts.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct TrustedKeys {
     /// The fingerprints, by the path of the private key. A key that is damaged or lost has no entry. One whose
     /// two files were deleted, which is how it is replaced, has an empty one.

@@ -42,7 +42,7 @@ pub use stored::StoredExpressions;
 pub use syntax::{Issue, Issues};
 pub use types::{
     Type,
-    decl::{Decl, DeclKind, FieldDecl, escape},
+    decl::{Decl, DeclKind, FieldDecl},
 };
 pub use value::{
     Error, Key, Opaque, Result, Value,

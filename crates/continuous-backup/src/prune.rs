@@ -13,7 +13,6 @@ use crate::{
 
 /// What [`prune()`] deletes.
 #[derive(Clone, Copy)]
-#[non_exhaustive]
 pub enum Outdated<'a> {
     /// What a server with this retention would have expired at each branch's last upload. No clock is read.
     Beyond(Duration),

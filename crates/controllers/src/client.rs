@@ -177,12 +177,12 @@ impl Client {
     }
 
     /// Gets a path. `accept` may select a special representation.
-    pub async fn get(&self, path: &str, accept: &'static str) -> Result<Value, Status> {
+    pub(crate) async fn get(&self, path: &str, accept: &'static str) -> Result<Value, Status> {
         decoded(&self.send(Method::GET, path, (accept, JSON), Bytes::new()).await?)
     }
 
     /// Lists the metadata of the objects in a collection.
-    pub async fn list_metadata(&self, path: &str) -> Result<Vec<Value>, Status> {
+    pub(crate) async fn list_metadata(&self, path: &str) -> Result<Vec<Value>, Status> {
         let list = self.get(path, METADATA_LIST).await?;
         Ok(list.get("items").and_then(Value::as_array).unwrap_or_default().to_vec())
     }

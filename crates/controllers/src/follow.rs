@@ -30,7 +30,7 @@ impl Changes {
 
     /// Returns the old and new entries that changed since the last call. Corrupt values count as neither objects nor
     /// deletions.
-    pub fn take(&mut self) -> Vec<(Option<CacheEntry>, Option<CacheEntry>)> {
+    pub(crate) fn take(&mut self) -> Vec<(Option<CacheEntry>, Option<CacheEntry>)> {
         let mut changes = Vec::new();
         let Ok(latest) = self.cache.synced() else { return changes };
         let last = self.last.replace(latest.clone());

@@ -30,7 +30,8 @@ use crate::{
 
 /// Keys, the loop of a per-object controller, and writes that must not overwrite concurrent changes.
 pub mod objects {
-    pub use crate::objects::{Each, Key, all, delete, each, read, set_finalizer, waits_for, written};
+    pub(crate) use crate::objects::{Each, each, set_finalizer, waits_for};
+    pub use crate::objects::{Key, all, delete, read, written};
 }
 
 /// Makes the tasks of controllers and their elections. A server has one, because it registers the metrics.

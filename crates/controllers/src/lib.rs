@@ -21,7 +21,6 @@ mod endpoints;
 mod events;
 mod families;
 mod follow;
-#[doc(hidden)]
 pub mod framework;
 mod garbage;
 mod hangs;

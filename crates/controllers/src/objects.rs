@@ -42,7 +42,7 @@ impl Key {
 }
 
 /// A controller that syncs each object of one kind independently.
-pub struct Each {
+pub(crate) struct Each {
     /// The queue's name in metrics.
     pub queue: &'static str,
     /// The watched resource.
@@ -54,7 +54,7 @@ pub struct Each {
 }
 
 /// Syncs objects as they are created and updated.
-pub async fn each<F, Fut>(shared: &Arc<ControllerContext>, ready: Ready, of: Each, sync: F)
+pub(crate) async fn each<F, Fut>(shared: &Arc<ControllerContext>, ready: Ready, of: Each, sync: F)
 where
     F: Fn(Arc<ControllerContext>, Key) -> Fut + Clone + Send + Sync + 'static,
     Fut: Future<Output = Result<Outcome, Status>> + Send + 'static,
@@ -104,7 +104,7 @@ pub async fn delete(client: &Client, path: &str, deletion: Deletion<'_>) -> Resu
 
 /// Writes the object back with a finalizer added or removed. Requests a retry if it has changed since it was read.
 #[boxed::future]
-pub async fn set_finalizer(
+pub(crate) async fn set_finalizer(
     client: &Client,
     path: &str,
     object: &Value,
@@ -130,7 +130,7 @@ pub fn written<T>(result: Result<T, Status>) -> Result<Outcome, Status> {
 }
 
 /// Returns whether an object is terminating and blocked on this finalizer.
-pub fn waits_for(object: &Value, finalizer: &str) -> bool {
+pub(crate) fn waits_for(object: &Value, finalizer: &str) -> bool {
     let meta = Meta::of(object);
     meta.is_terminating() && meta.has_finalizer(finalizer)
 }

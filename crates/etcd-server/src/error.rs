@@ -5,7 +5,7 @@ use tonic::{Code, Status};
 /// The reason a request was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[allow(missing_docs, reason = "the texts say it")]
-pub enum Refusal {
+pub(crate) enum Refusal {
     #[error("etcdserver: key is not provided")]
     EmptyKey,
     #[error("etcdserver: key not found")]

@@ -48,6 +48,6 @@ pub use run::main;
 pub use serve::{Config, Listen, Server, TlsFiles};
 
 /// The etcd release whose API this server implements.
-pub const VERSION: &str = "3.6.6";
+pub(crate) const VERSION: &str = "3.6.6";
 /// The cluster version, as etcd reports it.
-pub const CLUSTER_VERSION: &str = "3.6.0";
+pub(crate) const CLUSTER_VERSION: &str = "3.6.0";

@@ -9,10 +9,10 @@ mod etcdserverpb {
     pub use super::*;
 }
 
-pub mod v3lockpb {
+pub(crate) mod v3lockpb {
     tonic::include_proto!("v3lockpb");
 }
 
-pub mod v3electionpb {
+pub(crate) mod v3electionpb {
     tonic::include_proto!("v3electionpb");
 }

@@ -2,7 +2,7 @@
 
 /// The seat bounds and target of one level.
 #[derive(Clone, Copy, Debug)]
-pub struct Bounds {
+pub(crate) struct Bounds {
     /// The minimum; not negative.
     pub lower: f64,
     /// The maximum; at least `lower`.
@@ -18,7 +18,7 @@ const EPSILON: f64 = 1e-7;
 
 /// Divides `total` so that every level gets the same fraction of its target, clamped to its bounds. Returns the
 /// allocations and that fraction, or `None` if the bounds allow no solution.
-pub fn allocate(total: f64, levels: &[Bounds]) -> Option<(Vec<f64>, f64)> {
+pub(crate) fn allocate(total: f64, levels: &[Bounds]) -> Option<(Vec<f64>, f64)> {
     let part = |level: &Bounds, fraction: f64| (fraction * target(level)).clamp(level.lower, level.upper);
     let sum = |fraction: f64| levels.iter().map(|level| part(level, fraction)).sum::<f64>();
     let valid = levels.iter().all(|l| l.lower >= 0.0 && l.upper >= l.lower && l.target >= l.lower);

@@ -4,7 +4,7 @@ use crate::Nanos;
 
 /// Statistics of a value over one period.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub struct Demand {
+pub(crate) struct Demand {
     /// The length of the period, in seconds.
     pub seconds: f64,
     /// The mean, weighted by time.
@@ -17,7 +17,7 @@ pub struct Demand {
 
 /// An integrator of a step function and its square over time.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Integrator {
+pub(crate) struct Integrator {
     value: f64,
     since: Nanos,
     seconds: f64,
@@ -28,14 +28,14 @@ pub struct Integrator {
 
 impl Integrator {
     /// Sets the current value to `value`.
-    pub fn set(&mut self, now: Nanos, value: f64) {
+    pub(crate) fn set(&mut self, now: Nanos, value: f64) {
         self.advance(now);
         self.value = value;
         self.max = self.max.max(value);
     }
 
     /// Ends the period and returns its statistics. The current value carries over to the next period.
-    pub fn reset(&mut self, now: Nanos) -> Demand {
+    pub(crate) fn reset(&mut self, now: Nanos) -> Demand {
         self.advance(now);
         let mut seen = Demand { seconds: self.seconds, max: self.max, ..Demand::default() };
         if self.seconds > 0.0 {
@@ -60,7 +60,7 @@ const SMOOTHING: f64 = 0.977;
 
 /// The demand statistics of a level that drive borrowing.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub struct SeatDemand {
+pub(crate) struct SeatDemand {
     /// The mean of the last period.
     pub average: f64,
     /// The standard deviation of the last period.
@@ -73,7 +73,7 @@ pub struct SeatDemand {
 
 impl SeatDemand {
     /// Incorporates one period's demand.
-    pub fn update(&mut self, seen: Demand) {
+    pub(crate) fn update(&mut self, seen: Demand) {
         self.high_watermark = seen.max.round().max(0.0) as u64;
         if seen.seconds <= 0.0 {
             return;

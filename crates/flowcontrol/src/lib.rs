@@ -32,15 +32,15 @@ mod timing;
 
 use std::time::Duration;
 
-pub use allocation::{Bounds, allocate};
-pub use demand::{Demand, Integrator, SeatDemand};
+pub(crate) use allocation::{Bounds, allocate};
+pub(crate) use demand::{Demand, Integrator, SeatDemand};
 pub use estimate::{ListRequest, Stored, estimate_list, estimate_mutation};
 pub use level::{Arriving, Describe, Level, Rejected, Seat};
 pub use levels::{EXEMPT, LevelConfig, Levels};
 pub use metrics::{FlowMetrics, Metrics};
 pub use queue::Ticket;
 pub use queue_set::{Arrival, Execution, Grant, QueueSet, Rejection};
-pub use shuffle_shard::{Dealer, flow_hash};
+pub use shuffle_shard::flow_hash;
 
 /// A time in nanoseconds since an arbitrary epoch that is fixed per level.
 pub type Nanos = u64;

@@ -286,7 +286,7 @@ impl Metrics {
 
 impl FlowMetrics {
     /// Returns the flow schema's name.
-    pub fn schema(&self) -> &str {
+    pub(crate) fn schema(&self) -> &str {
         &self.schema
     }
 

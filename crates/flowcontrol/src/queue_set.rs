@@ -285,7 +285,7 @@ impl QueueSet {
     }
 
     /// Returns the number of waiting requests.
-    pub fn waiting(&self) -> usize {
+    pub(crate) fn waiting(&self) -> usize {
         self.waiting
     }
 
@@ -300,13 +300,8 @@ impl QueueSet {
     }
 
     /// Returns the number of seats the level could use now.
-    pub fn demand(&self) -> u64 {
+    pub(crate) fn demand(&self) -> u64 {
         self.seats_in_use + self.seats_waiting
-    }
-
-    /// Returns the seat limit.
-    pub fn limit(&self) -> u64 {
-        self.limit
     }
 
     pub(crate) fn queue_length(&self, index: usize) -> usize {

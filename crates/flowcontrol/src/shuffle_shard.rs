@@ -5,25 +5,25 @@ const MAX_HAND: usize = 16;
 
 /// A dealer that assigns each flow a hand of queues.
 #[derive(Clone, Copy, Debug)]
-pub struct Dealer {
+pub(crate) struct Dealer {
     deck: usize,
     hand: usize,
 }
 
 impl Dealer {
     /// Creates a dealer that gives each flow `hand` of `deck` queues. Out-of-range sizes are clamped.
-    pub fn new(deck: usize, hand: usize) -> Self {
+    pub(crate) fn new(deck: usize, hand: usize) -> Self {
         let deck = deck.max(1);
         Dealer { deck, hand: hand.clamp(1, deck.min(MAX_HAND)) }
     }
 
     /// Returns the number of queues in a hand.
-    pub fn hand_size(&self) -> usize {
+    pub(crate) fn hand_size(&self) -> usize {
         self.hand
     }
 
     /// Returns a flow's hand in dealing order: distinct queues, determined by the hash.
-    pub fn deal(&self, mut hash: u64) -> impl Iterator<Item = usize> + Clone + use<> {
+    pub(crate) fn deal(&self, mut hash: u64) -> impl Iterator<Item = usize> + Clone + use<> {
         // Treat the hash as a mixed-radix number: each digit selects one of the remaining cards.
         let mut cards = [0_usize; MAX_HAND];
         for dealt in 0..self.hand {

@@ -39,7 +39,7 @@ impl Default for Buckets {
 
 impl Buckets {
     /// Creates buckets with the given schema and counts.
-    pub fn new(schema: i32, zero: u64, counts: BTreeMap<i32, u64>) -> Self {
+    pub(crate) fn new(schema: i32, zero: u64, counts: BTreeMap<i32, u64>) -> Self {
         Buckets { schema, zero, counts }
     }
 
@@ -54,7 +54,7 @@ impl Buckets {
     }
 
     /// Returns the counts by bucket index. The upper bound of bucket 0 is 1.
-    pub fn counts(&self) -> &BTreeMap<i32, u64> {
+    pub(crate) fn counts(&self) -> &BTreeMap<i32, u64> {
         &self.counts
     }
 

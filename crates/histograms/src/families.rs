@@ -59,7 +59,7 @@ pub fn number(labels: Vec<LabelPair>, kind: MetricType, value: f64) -> Metric {
 }
 
 /// Builds a summary series.
-pub fn summary(labels: Vec<LabelPair>, summary: Summary) -> Metric {
+pub(crate) fn summary(labels: Vec<LabelPair>, summary: Summary) -> Metric {
     let mut metric = Metric::from_label(labels);
     metric.set_summary(summary);
     metric

@@ -100,7 +100,7 @@ impl HistogramVec {
     ///
     /// # Errors
     /// No such histogram exists.
-    pub fn remove_label_values(&self, values: &[&str]) -> Result<()> {
+    pub(crate) fn remove_label_values(&self, values: &[&str]) -> Result<()> {
         if let Some(native) = &self.native {
             native.forget(values);
         }

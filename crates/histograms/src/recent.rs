@@ -48,7 +48,6 @@ struct Entry {
 
 /// The outcomes within a window.
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct Summary {
     /// The successes and the failures together.
     pub calls: u64,
@@ -62,7 +61,6 @@ pub struct Summary {
 
 /// The failures that have one text.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Cause {
     /// That text.
     pub text: String,

@@ -19,7 +19,6 @@ pub const HEADER_LEN: usize = 9;
 pub const PREFACE_LEN: usize = 24;
 
 #[derive(Clone, Copy)]
-#[non_exhaustive]
 pub struct Header {
     pub length: usize,
     pub kind: u8,

@@ -35,7 +35,7 @@ pub enum KnownKinds {
 
 /// An error decoding a response. Displays the message of upstream's clients.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum AnswerError {
+pub(crate) enum AnswerError {
     /// The response is not a valid document.
     #[error(transparent)]
     Document(#[from] DocumentError),

@@ -69,7 +69,7 @@ impl ServerCertificates {
 
     /// Also reports when the certificates expire, in metrics with this `host` label.
     #[must_use]
-    pub fn with_expiry(self, host: String) -> Self {
+    pub(crate) fn with_expiry(self, host: String) -> Self {
         ServerCertificates { host: Some(host), ..self }
     }
 

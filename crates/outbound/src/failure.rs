@@ -103,11 +103,6 @@ impl CallError {
         self.code == Some(503) && self.retry_after.is_some()
     }
 
-    /// Returns whether the peer was reached, but TLS failed.
-    pub fn is_tls(&self) -> bool {
-        matches!(self.kind, ErrorKind::Tls | ErrorKind::WeakTls)
-    }
-
     /// Returns whether TLS failed at the peer's key or cipher suites, of which Go accepts more.
     pub fn is_weak_tls(&self) -> bool {
         self.kind == ErrorKind::WeakTls

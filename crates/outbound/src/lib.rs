@@ -60,7 +60,7 @@ mod unanswered;
 mod webhook;
 mod webhook_users;
 
-pub use answer::{AnswerError, KnownKinds, Reply, ReviewKind, decode as decode_review, stated_kind};
+pub use answer::{KnownKinds, Reply, ReviewKind, decode as decode_review, stated_kind};
 pub use backoff::Backoff;
 pub use balancer::{AddressSource, Balancer};
 pub use body::{OutboundBody, full};

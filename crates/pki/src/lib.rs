@@ -275,16 +275,6 @@ impl Pki {
         authority::ensure_service_account_key(&Folder::open(&folder(options))?)
     }
 
-    /// Writes the admin kubeconfig for a server listening on this address. Returns `None` if `--client-ca-file` names
-    /// another CA, which must then issue the admin certificate.
-    ///
-    /// # Errors
-    /// A file cannot be read or written.
-    pub fn write_kubeconfig(&self, address: IpAddr, port: u16) -> Result<Option<PathBuf>, PkiError> {
-        let text = self.admin_kubeconfig(SocketAddr::new(address, port))?;
-        text.map(|text| self.store_kubeconfig(&text)).transpose()
-    }
-
     fn admin_kubeconfig(&self, address: SocketAddr) -> Result<Option<String>, PkiError> {
         let Some(admin) = &self.admin else { return Ok(None) };
         let (certificate, key) = (store::read(&admin.certificate)?, store::read(&admin.key)?);

@@ -44,7 +44,6 @@ struct Identified {
 
 /// The revoked certificates of one user.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
-#[non_exhaustive]
 pub struct UserRevocations {
     /// The IDs of certificates that are revoked whatever the other fields say.
     pub certificates: BTreeSet<String>,

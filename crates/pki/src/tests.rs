@@ -43,6 +43,10 @@ fn serving(folder: &Path, change: impl FnOnce(&mut Serving)) -> Options {
     options
 }
 
+fn write_kubeconfig(options: &Options, pki: &Pki) -> Result<Option<PathBuf>, PkiError> {
+    Renewal::new(options.clone(), pki.clone(), SocketAddr::new(options.serving.bind_address, 6443)).write_kubeconfig()
+}
+
 fn ip(text: &str) -> IpAddr {
     text.parse().expect("an address")
 }
@@ -77,8 +81,7 @@ fn everything_is_made_once_for_the_owner_alone_and_reused() {
     let options = options(&data);
     let pki = Pki::ensure(&options).expect("is made");
     Pki::make_service_account_key(&options).expect("is made");
-    let kubeconfig =
-        pki.write_kubeconfig(options.serving.bind_address, 6443).expect("is written").expect("there is one");
+    let kubeconfig = write_kubeconfig(&options, &pki).expect("is written").expect("there is one");
     assert!(kubeconfig.is_absolute());
     Tls::load(pki.tls.clone()).expect("can be served with");
     let first = files(&data);
@@ -93,7 +96,7 @@ fn everything_is_made_once_for_the_owner_alone_and_reused() {
 
     let pki = Pki::ensure(&options).expect("is found");
     Pki::make_service_account_key(&options).expect("is found");
-    pki.write_kubeconfig(options.serving.bind_address, 6443).expect("is written");
+    write_kubeconfig(&options, &pki).expect("is written");
     assert!(files(&data) == first, "a second start changes nothing");
 }
 
@@ -155,7 +158,7 @@ fn flags_replace_the_pieces_that_they_name() {
     assert_eq!(pki.client_ca, given.1.client_ca);
     assert_eq!(pki.service_account_keys, std::slice::from_ref(key));
     assert_eq!(pki.service_account_signing_key, None);
-    assert_eq!(pki.write_kubeconfig([127, 0, 0, 1].into(), 1).expect("is no error"), None);
+    assert_eq!(write_kubeconfig(&options(folder.path()), &pki).expect("is no error"), None);
     let names = |name: &str| folder.path().join("pki").join(name).exists();
     assert!(!names("apiserver.crt") && !names("admin.crt") && !names("sa.key"));
     assert!(names("front-proxy-client.crt"));

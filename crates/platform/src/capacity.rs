@@ -4,8 +4,6 @@ use std::{fs, path::Path, sync::LazyLock};
 
 /// The memory, in bytes, for which the bounds have their smallest sizes.
 const BASE_MEMORY: u64 = 4 << 30;
-/// The same for CPUs.
-const BASE_CPUS: usize = 2;
 /// The part of the machine's memory that a process without a limit assumes for itself: one in this many.
 const MACHINE_SHARE: u64 = 4;
 
@@ -22,11 +20,6 @@ pub fn memory() -> Option<u64> {
         usable_memory(Path::new("/"), stated)
     });
     (*MEMORY > 0).then_some(*MEMORY)
-}
-
-/// Returns a bound on concurrency: `minimum` for every two CPUs that the process may use, and never less.
-pub fn by_cpus(minimum: usize) -> usize {
-    minimum.saturating_mul((cpus() / BASE_CPUS).max(1))
 }
 
 /// Returns the number of CPUs that the process may use, by its affinity and its cgroup's quota.

@@ -22,7 +22,6 @@ use std::{
 
 #[cfg(target_os = "linux")]
 use linux as os;
-#[doc(hidden)]
 pub use os::JEMALLOC_OPTIONS;
 pub use os::{clone_file, uptime};
 pub use port::reserve_port;

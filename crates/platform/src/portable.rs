@@ -15,12 +15,12 @@ pub const JEMALLOC_OPTIONS: &CStr =
     c"dirty_decay_ms:1000,muzzy_decay_ms:0,prof:true,prof_active:true,lg_prof_sample:20";
 
 /// Returns the time since boot. On macOS it includes sleep.
-pub fn uptime() -> Duration {
+pub(crate) fn uptime() -> Duration {
     crate::read_clock(ClockId::Monotonic)
 }
 
 /// Returns false: POSIX has no reflinks, so the caller copies.
-pub fn clone_file(_from: &File, _to: &File) -> bool {
+pub(crate) fn clone_file(_from: &File, _to: &File) -> bool {
     false
 }
 

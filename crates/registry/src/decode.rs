@@ -25,7 +25,7 @@ pub use conforming::{as_encoded, check_convertible, conform, conform_from, defau
 pub use type_meta::{TypeMetaError, no_text_in, type_text};
 
 #[allow(deprecated, reason = "released")]
-pub use crate::compat::decode_object;
+pub(crate) use crate::compat::decode_object;
 use crate::{options::FieldValidation, resource::Resource};
 
 /// Upstream's message for a Scale that the scheme of custom resources cannot decode.
@@ -429,7 +429,7 @@ fn unknown_field(path: &str) -> String {
 }
 
 /// Splits go-yaml's duplicate key error into one warning per line.
-pub fn repeated_keys(text: &str) -> Vec<String> {
+pub(crate) fn repeated_keys(text: &str) -> Vec<String> {
     text.lines().skip(1).map(|line| line.trim().to_owned()).collect()
 }
 

@@ -9,9 +9,9 @@
 //! use registry::resource::Enablement;
 //!
 //! let flags = BTreeMap::from([("batch/v1/cronjobs".to_owned(), "false".to_owned())]);
-//! assert!(Enablement::parse(&flags).is_ok());
+//! assert!(Enablement::parse(apimachinery::compatibility::DEFAULT, &flags).is_ok());
 //! let flags = BTreeMap::from([("batch/v1/CronJobs".to_owned(), "false".to_owned())]);
-//! let why = Enablement::parse(&flags).unwrap_err();
+//! let why = Enablement::parse(apimachinery::compatibility::DEFAULT, &flags).unwrap_err();
 //! assert!(why.to_string().contains("is always lowercase plural"), "{why}");
 //! ```
 
@@ -29,7 +29,7 @@ pub mod resource;
 mod store;
 
 #[allow(deprecated, reason = "released")]
-pub use compat::may_be_written;
+pub(crate) use compat::may_be_written;
 pub use derived::Derived;
 pub use resolver::{Resolver, Unavailable};
 pub use store::*;

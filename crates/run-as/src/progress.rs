@@ -4,7 +4,6 @@ use std::{fmt, path::PathBuf};
 
 /// How far a run has come. It displays as one line.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Progress {
     /// No pod of the workload runs, so neither does the program.
     #[default]

@@ -5,7 +5,6 @@
 
 /// The properties in which stores differ.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Guarantees {
     /// How progress reports are ordered. Consistent lists, bookmarks and cache checks all use the cache's revision,
     /// which a report advances only once it is certain.
@@ -25,7 +24,6 @@ pub struct Guarantees {
 
 /// How a store orders a watch's progress reports and its events.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Progress {
     /// A report follows all earlier events.
     Exact,

@@ -3,7 +3,7 @@
 use crate::{Error, Expect};
 
 /// The maximum key length, in bytes.
-pub const MAX_KEY: usize = 4096;
+pub(crate) const MAX_KEY: usize = 4096;
 
 /// The value size that every backend takes, in bytes: etcd's default request limit (1.5 MiB) minus room for the rest of the request.
 pub const MAX_VALUE: usize = 1536 * 1024 - 8 * 1024;
@@ -13,10 +13,10 @@ pub const MAX_LOCAL_VALUE: usize = 1536 * 1024;
 
 /// What a local store allows a value beyond [`MAX_LOCAL_VALUE`] when it replaces another, in bytes. The caller keeps
 /// this room for the writes that precede a deletion.
-pub const HEADROOM: usize = 4096;
+pub(crate) const HEADROOM: usize = 4096;
 
 /// Rejects a key that is empty, too long, or contains a NUL byte (the embedded store's separator).
-pub fn check_key(key: &str) -> Result<(), Error> {
+pub(crate) fn check_key(key: &str) -> Result<(), Error> {
     if key.is_empty() {
         return Err(Error::InvalidKey("a key must not be empty".into()));
     }

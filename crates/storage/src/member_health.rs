@@ -2,7 +2,6 @@
 
 /// The result of probing an etcd member.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum MemberHealth {
     /// It answers, and has a leader.
     Up,

@@ -16,7 +16,7 @@ pub type Rate = NonZeroU64;
 const PARTS: u64 = 10;
 
 /// A bandwidth limiter for one direction. Unlimited if no rate is set.
-pub struct Throttle {
+pub(crate) struct Throttle {
     rate: Option<Rate>,
     /// Available credit in byte-nanoseconds, so that fractions of a byte are not lost.
     credit: u128,
@@ -27,7 +27,7 @@ const SECOND: u128 = 1_000_000_000;
 
 impl Throttle {
     /// Creates a throttle with a tenth of a second's credit.
-    pub fn new(rate: Option<Rate>) -> Self {
+    pub(crate) fn new(rate: Option<Rate>) -> Self {
         let credit = rate.map_or(0, Self::most);
         Self { rate, credit, filled: Instant::now() }
     }
@@ -37,7 +37,7 @@ impl Throttle {
     }
 
     /// Waits until some of the `wanted` bytes (nonzero) may be sent, and returns how many.
-    pub async fn some_of(&mut self, wanted: usize) -> usize {
+    pub(crate) async fn some_of(&mut self, wanted: usize) -> usize {
         let Some(rate) = self.rate else { return wanted };
         loop {
             let now = Instant::now();
@@ -56,20 +56,8 @@ impl Throttle {
         }
     }
 
-    /// Copies until EOF.
-    ///
-    /// # Errors
-    /// Reading or writing fails.
-    pub async fn copy<R, W>(self, from: &mut R, to: &mut W) -> io::Result<()>
-    where
-        R: AsyncRead + Unpin,
-        W: AsyncWrite + Unpin,
-    {
-        self.copy_noting(from, to, &Idle::default()).await
-    }
-
     /// Copies until EOF, and reports progress to `idle`.
-    async fn copy_noting<R, W>(mut self, from: &mut R, to: &mut W, idle: &Idle) -> io::Result<()>
+    async fn copy<R, W>(mut self, from: &mut R, to: &mut W, idle: &Idle) -> io::Result<()>
     where
         R: AsyncRead + Unpin,
         W: AsyncWrite + Unpin,
@@ -116,7 +104,7 @@ where
     R: AsyncRead + Unpin,
     W: AsyncWrite + Unpin,
 {
-    let copied = Throttle::new(rate).copy_noting(&mut from, &mut to, idle).await;
+    let copied = Throttle::new(rate).copy(&mut from, &mut to, idle).await;
     // The receiver may be gone, or not read.
     let _ = timeout(linger::LIMIT, to.shutdown()).await;
     if copied.is_err() {
@@ -144,7 +132,10 @@ mod tests {
         let start = Instant::now();
         let mut copied = Vec::new();
         let source = vec![0; bytes];
-        Throttle::new(Rate::new(rate)).copy(&mut source.as_slice(), &mut copied).await.expect("copied");
+        Throttle::new(Rate::new(rate))
+            .copy(&mut source.as_slice(), &mut copied, &Idle::default())
+            .await
+            .expect("copied");
         assert_eq!(copied.len(), bytes);
         start.elapsed().as_millis()
     }

@@ -35,5 +35,5 @@ pub use context::{Carried, Context, Remote};
 pub use export::Exporter;
 pub use options::{Destination, ExportOptions};
 pub use queue::{Instrument, Losses};
-pub use span::{Attributes, Nested, Span, SpanKind, audit_id, client_span, event, inject, is_recording, span};
+pub use span::{Attributes, Nested, Span, audit_id, client_span, event, inject, is_recording, span};
 pub use tracer::{Parent, Tracer};

@@ -27,7 +27,6 @@ pub enum Destination {
 
 /// How spans are queued and sent. The default is that of an empty environment. It may hold credentials.
 #[derive(Clone)]
-#[non_exhaustive]
 pub struct ExportOptions {
     /// The collector to use if the configuration names none.
     pub destination: Option<Destination>,

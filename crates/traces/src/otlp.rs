@@ -15,7 +15,7 @@ pub struct ExportRequest {
 
 /// The collector's response. Rejected spans are ignored.
 #[derive(Clone, PartialEq, Message)]
-pub struct ExportResponse {}
+pub(crate) struct ExportResponse {}
 
 /// The spans of one process.
 #[derive(Clone, PartialEq, Message)]

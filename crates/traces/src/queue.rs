@@ -60,7 +60,7 @@ impl Losses {
     }
 
     /// Returns the total number of dropped spans.
-    pub fn total(&self) -> u64 {
+    pub(crate) fn total(&self) -> u64 {
         ["queue_full", "export_failed"].iter().map(|reason| self.0.with_label_values(&[reason]).get()).sum()
     }
 }

@@ -26,7 +26,7 @@ const MAX_TEXT: usize = 1024;
 
 /// The role of a span in a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SpanKind {
+pub(crate) enum SpanKind {
     /// Neither server nor client.
     Internal = 1,
     /// The side that handles a request.

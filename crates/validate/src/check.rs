@@ -30,7 +30,6 @@ use crate::{
 
 /// What a run reads.
 #[derive(Default)]
-#[non_exhaustive]
 pub struct Plan {
     /// What is judged.
     pub paths: Vec<PathBuf>,

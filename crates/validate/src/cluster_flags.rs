@@ -10,7 +10,6 @@ const FLAGS: [&str; 2] = ["feature-gates", "runtime-config"];
 const EXTENSIONS: [&str; 9] = ["j2", "nix", "tf", "tftpl", "tfvars", "tmpl", "tpl", "yaml", "yml"];
 
 /// A feature gate or an API version that a file enables.
-#[non_exhaustive]
 pub struct ClusterFlag {
     /// `feature-gates` or `runtime-config`.
     pub name: &'static str,

@@ -34,7 +34,6 @@ pub(crate) const UNKNOWN_NUMBER: i64 = 31_397;
 
 /// How a tool sends its objects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum ApplyMode {
     /// As `kubectl apply`: a create, or a three-way merge.
     ClientSide,

@@ -89,7 +89,6 @@ pub enum Severity {
 
 /// The kinds of checks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum Rule {
     /// The file cannot be read, or its text is not YAML or JSON, or not an object with a kind.
     Syntax,

@@ -24,7 +24,7 @@ impl Document {
     }
 
     /// Returns the document as JSON, with the newline that ends every JSON response.
-    pub fn json(&self) -> Bytes {
+    pub(crate) fn json(&self) -> Bytes {
         let write = || {
             let mut text = json::encode_document(&self.value);
             text.push(b'\n');

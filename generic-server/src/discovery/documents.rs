@@ -142,7 +142,7 @@ impl Documents {
     }
 
     /// Returns `/api`: the core group's versions and the server address for all clients.
-    pub fn core_versions(&self, server_address: &str) -> Value {
+    pub(crate) fn core_versions(&self, server_address: &str) -> Value {
         object! {
             "kind" => "APIVersions",
             "versions" => self.core().flat_map(|part| &part.group.versions).map(|v| Value::from(&v.name)).collect::<Value>(),
@@ -162,11 +162,6 @@ impl Documents {
     pub(crate) fn has_listing(&self, aggregated: bool) -> bool {
         let kept = if aggregated { &self.aggregated_groups } else { &self.group_list };
         kept.now.get().is_some()
-    }
-
-    /// Returns whether this non-core group is served.
-    pub fn has_group(&self, name: &str) -> bool {
-        !name.is_empty() && self.by_name.contains_key(name)
     }
 
     /// Returns `/apis/GROUP`.
@@ -195,7 +190,7 @@ impl Documents {
 }
 
 /// Converts an APIGroupDiscoveryList to the older v2beta1 version.
-pub fn in_old_version(listing: &Listing) -> Listing {
+pub(crate) fn in_old_version(listing: &Listing) -> Listing {
     listing.beginning_with(
         r#"{"kind":"APIGroupDiscoveryList","apiVersion":"apidiscovery.k8s.io/v2beta1","metadata":{},"items":["#,
     )

@@ -78,7 +78,7 @@ pub fn groups_of<'a>(rows: impl IntoIterator<Item = &'a Resource>) -> Vec<Group>
 
 /// Merges groups of the same name, keeping the highest priority. Among duplicate versions the first wins, with
 /// resources from the first one that has them. The result is in discovery order.
-pub fn merge(parts: impl IntoIterator<Item = Group>) -> Vec<Group> {
+pub(crate) fn merge(parts: impl IntoIterator<Item = Group>) -> Vec<Group> {
     let mut groups: Vec<Group> = Vec::new();
     let mut places: HashMap<Str, usize> = HashMap::new();
     let mut version_places: HashMap<(usize, Str), usize> = HashMap::new();
@@ -106,7 +106,7 @@ pub fn merge(parts: impl IntoIterator<Item = Group>) -> Vec<Group> {
 
 impl Group {
     /// Adds the group's versions and resources that only another server has.
-    pub fn complete(&mut self, other: &Group) {
+    pub(crate) fn complete(&mut self, other: &Group) {
         for version in &other.versions {
             match self.versions.iter_mut().find(|known| known.name == version.name) {
                 None => self.versions.push(version.clone()),

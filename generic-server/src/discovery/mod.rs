@@ -12,8 +12,10 @@ mod priority;
 mod resources;
 
 pub use document::Document;
-pub use documents::{Documents, in_old_version};
-pub use group::{Freshness, Group, Version, groups_of, merge};
+pub use documents::Documents;
+pub(crate) use documents::in_old_version;
+pub(crate) use group::merge;
+pub use group::{Freshness, Group, Version, groups_of};
 pub use listing::Listing;
 pub use priority::{Priority, priority};
 pub use resources::Resources;

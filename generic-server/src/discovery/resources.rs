@@ -72,7 +72,7 @@ impl Resources {
 
     /// Returns these resources plus those that only another server has.
     #[must_use]
-    pub fn with_others_of(&self, other: &Resources) -> Self {
+    pub(crate) fn with_others_of(&self, other: &Resources) -> Self {
         let own = self.aggregated.as_array().unwrap_or_default();
         let has = |resource: &Value| own.iter().any(|r| r.str_at(&["resource"]) == resource.str_at(&["resource"]));
         let others = other.aggregated.as_array().unwrap_or_default().iter().filter(|resource| !has(resource));

@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// The endpoint that serves the three dumps.
-pub struct Dumps(pub Arc<FlowControl>);
+pub(crate) struct Dumps(pub Arc<FlowControl>);
 
 #[async_trait]
 impl Endpoint for Dumps {

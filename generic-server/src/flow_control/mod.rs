@@ -17,7 +17,7 @@ use apimachinery::{
 use arc_swap::ArcSwap;
 use audit::Layer;
 use auth::User;
-pub use dumps::Dumps;
+pub(crate) use dumps::Dumps;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use registry::features::FeatureGate;
 use rule::Rule;

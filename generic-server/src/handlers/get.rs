@@ -32,7 +32,7 @@ pub(super) async fn serve(target: Target) -> Result<Response, Status> {
     let object = target.request.audit.timed(Layer::Storage, span.within(pin!(read))).await;
     drop(span);
     let object = object.map_err(|status| target.in_own_group(target.read_failed(status)))?;
-    let shown = view.object_at(StatusCode::OK, &target.registry, &object, at);
+    let shown = view.object(StatusCode::OK, &target.registry, &object, at);
     if object.json_len() <= offload::INLINE {
         return shown.await;
     }

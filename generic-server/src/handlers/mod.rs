@@ -59,7 +59,7 @@ pub(crate) use serialization::Serialization;
 use crate::{memory, offload, request::Request, response, response::Response, table::TableEntry};
 
 /// A request for a stored resource, with the context that every handler needs.
-pub struct Target {
+pub(crate) struct Target {
     /// The request.
     pub request: Request,
     /// The row.

@@ -40,7 +40,7 @@ use crate::{
 };
 
 /// The representation in which a request asks for a row's objects.
-pub struct View {
+pub(crate) struct View {
     entry: Arc<TableEntry>,
     printer: Arc<dyn Printer>,
     accepted: Accepted,
@@ -58,7 +58,7 @@ pub struct View {
 }
 
 /// The metadata of a list.
-pub struct ListMeta {
+pub(crate) struct ListMeta {
     /// The revision of the listed state.
     pub revision: u64,
     /// The continue token; empty on the last page.
@@ -81,7 +81,7 @@ const STATUS_WITHOUT_TABLE: [&str; 6] = [
 
 impl View {
     /// Negotiates the view from the request's Accept header.
-    pub fn of_request(request: &Request, entry: &Arc<TableEntry>) -> Result<Self, Status> {
+    pub(crate) fn of_request(request: &Request, entry: &Arc<TableEntry>) -> Result<Self, Status> {
         let offer = match request.info.subresource.as_str() {
             _ if !entry.row.built_in => &Offer::CUSTOM,
             "resize" | "ephemeralcontainers" | "approval" | "finalize" => &Offer::TABLELESS,
@@ -117,33 +117,33 @@ impl View {
     }
 
     /// Returns the encoding.
-    pub fn media(&self) -> Media {
+    pub(crate) fn media(&self) -> Media {
         self.accepted.media
     }
 
     /// Disables indentation: watch events are one line each, whatever the client requests.
-    pub fn compact(mut self) -> Self {
+    pub(crate) fn compact(mut self) -> Self {
         self.accepted.pretty = false;
         self
     }
 
     /// Returns the negotiation result.
-    pub fn accepted(&self) -> Accepted {
+    pub(crate) fn accepted(&self) -> Accepted {
         self.accepted
     }
 
     /// Returns whether objects' JSON can be sent as is.
-    pub fn is_raw(&self) -> bool {
+    pub(crate) fn is_raw(&self) -> bool {
         self.accepted == Accepted::JSON
     }
 
     /// Returns whether all objects are stored in the requested version.
-    pub fn is_stored(&self) -> bool {
+    pub(crate) fn is_stored(&self) -> bool {
         self.version.is_none()
     }
 
     /// Returns whether the requested version needs remote conversion.
-    pub fn is_remote(&self) -> bool {
+    pub(crate) fn is_remote(&self) -> bool {
         self.version.as_ref().is_some_and(VersionForm::is_remote)
     }
 
@@ -163,7 +163,7 @@ impl View {
     }
 
     /// Returns a cached object's JSON in the requested version.
-    pub async fn fetch(&self, lister: &Lister, object: &Arc<Object>) -> Result<Bytes, Status> {
+    pub(crate) async fn fetch(&self, lister: &Lister, object: &Arc<Object>) -> Result<Bytes, Status> {
         match &self.version {
             Some(version) => Box::pin(lister.in_version(version, object)).await,
             None => Ok(object.json()),
@@ -171,7 +171,7 @@ impl View {
     }
 
     /// Converts in bulk objects that are about to be fetched individually.
-    pub async fn prepare(&self, lister: &Arc<Lister>, objects: Vec<Arc<Object>>) {
+    pub(crate) async fn prepare(&self, lister: &Arc<Lister>, objects: Vec<Arc<Object>>) {
         // A failure here recurs when the object is fetched, and is reported to the client then.
         let _ = self.convert_all(lister, &objects).await;
     }
@@ -188,13 +188,8 @@ impl View {
         Ok(())
     }
 
-    /// Responds with one cached object.
-    pub async fn object(&self, code: StatusCode, lister: &Lister, object: &Arc<Object>) -> Result<Response, Status> {
-        self.object_at(code, lister, object, ReadAt::Latest).await
-    }
-
-    /// Like [`View::object`]. A webhook's earlier conversion serves only a read that upstream answers from its cache.
-    pub(super) async fn object_at(
+    /// Responds with one cached object. A webhook's earlier conversion serves only a read that upstream answers from its cache.
+    pub(super) async fn object(
         &self,
         code: StatusCode,
         lister: &Lister,
@@ -234,13 +229,13 @@ impl View {
     }
 
     /// Responds with the result of a write.
-    pub async fn written(&self, lister: &Lister, written: &Written) -> Result<Response, Status> {
+    pub(crate) async fn written(&self, lister: &Lister, written: &Written) -> Result<Response, Status> {
         let code = if written.created { StatusCode::CREATED } else { StatusCode::OK };
         self.bytes(code, lister, &written.bytes).await
     }
 
     /// Responds with one object, given its bytes in the stored version.
-    pub async fn bytes(&self, code: StatusCode, lister: &Lister, bytes: &Bytes) -> Result<Response, Status> {
+    pub(crate) async fn bytes(&self, code: StatusCode, lister: &Lister, bytes: &Bytes) -> Result<Response, Status> {
         self.audit.timed(Layer::Transform, self.shown_bytes(code, lister, bytes)).await
     }
 
@@ -285,7 +280,7 @@ impl View {
     }
 
     /// Encodes an object's JSON in the requested form. `columns` includes column definitions in a single-row table.
-    pub fn encode_one(&self, bytes: &Bytes, columns: bool) -> Result<Bytes, Status> {
+    pub(crate) fn encode_one(&self, bytes: &Bytes, columns: bool) -> Result<Bytes, Status> {
         Ok(match self.accepted.form {
             Form::Table { .. } => self.encode_table(&decode(bytes)?, columns),
             Form::Metadata { .. } | Form::MetadataList { .. } => self.encode_metadata(bytes)?,
@@ -337,7 +332,7 @@ impl View {
     }
 
     /// Encodes a value of the row's version in the requested form.
-    pub fn encode_value(&self, value: &Value, columns: bool) -> Result<Bytes, Status> {
+    pub(crate) fn encode_value(&self, value: &Value, columns: bool) -> Result<Bytes, Status> {
         match self.accepted.form {
             Form::Whole | Form::Aggregated { .. } => Ok(encode(value, self.accepted).into()),
             _ => self.encode_one(&json::encode(value).into(), columns),
@@ -394,7 +389,7 @@ impl View {
     }
 
     /// Wraps an encoded object in a watch event.
-    pub fn watch_frame(&self, kind: &str, object: &Bytes) -> Bytes {
+    pub(crate) fn watch_frame(&self, kind: &str, object: &Bytes) -> Bytes {
         match self.accepted.media {
             Media::Protobuf => return protobuf::watch_frame(kind, object).into(),
             Media::Cbor => return cbor::watch_frame(kind, object).into(),
@@ -410,7 +405,7 @@ impl View {
     }
 
     /// Returns the form's cache ID, or `None` if it should not be cached.
-    pub fn form_id(&self) -> Option<FormId> {
+    pub(crate) fn form_id(&self) -> Option<FormId> {
         self.form_id_of(self.accepted.form)
     }
 
@@ -427,7 +422,7 @@ impl View {
     }
 
     /// Builds a response in the negotiated encoding.
-    pub fn respond(&self, code: StatusCode, body: Body) -> Response {
+    pub(crate) fn respond(&self, code: StatusCode, body: Body) -> Response {
         let mut response = response::bytes(code, self.accepted.media.name(), body);
         if self.audit.wants_response() {
             response.extensions_mut().insert(Shown::Body(self.accepted));
@@ -436,7 +431,7 @@ impl View {
     }
 
     /// Rejects a form that applies only to single objects.
-    pub fn check_list(&self) -> Result<(), Status> {
+    pub(crate) fn check_list(&self) -> Result<(), Status> {
         if matches!(self.accepted.form, Form::Metadata { .. }) { Err(self.not_an_object()) } else { Ok(()) }
     }
 

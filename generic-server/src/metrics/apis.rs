@@ -18,7 +18,6 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 
 /// What a request asks for.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[non_exhaustive]
 pub struct ApiOperation {
     /// The API group.
     pub group: Str,

@@ -21,7 +21,6 @@ const MAX_VOTES: u32 = 100;
 /// Totals over some requests.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct Counts {
     /// The requests that were answered, or that the client gave up.
     pub requests: u64,
@@ -49,7 +48,6 @@ impl Counts {
 /// One client's recent requests.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct ClientTraffic {
     /// The user before impersonation, or an empty string if authentication failed.
     pub user: String,

@@ -25,7 +25,6 @@ const MAX_MESSAGE: usize = 800;
 /// Requests of one user that keep being refused.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
-#[non_exhaustive]
 pub struct RefusedRequests {
     /// The user before impersonation.
     pub user: String,

@@ -58,7 +58,7 @@ fn plain(code: StatusCode, text: &str) -> Response {
 
 /// `/debug/pprof`: the index, the command line, and CPU and heap profiles. Differs: other Go runtime profiles (such as
 /// goroutines) are not available.
-pub struct Profiles;
+pub(crate) struct Profiles;
 
 #[async_trait]
 impl Endpoint for Profiles {

@@ -45,7 +45,7 @@ pub trait RemoteGroups: Send + Sync {
 }
 
 /// No remote groups.
-pub struct NoRemotes;
+pub(crate) struct NoRemotes;
 
 impl RemoteGroups for NoRemotes {
     fn generation(&self) -> u64 {

@@ -34,7 +34,7 @@ pub(super) fn count(event: Event) {
 }
 
 /// Registers the discovery metrics.
-pub fn register_discovery(registry: &Registry) {
+pub(crate) fn register_discovery(registry: &Registry) {
     for family in &*FAMILIES.get() {
         histograms::register(registry, Ok(family.clone()));
     }

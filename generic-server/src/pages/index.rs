@@ -25,7 +25,7 @@ pub struct Index(pub Weak<GenericServer>);
 
 impl Index {
     /// Returns all listed paths, sorted.
-    pub fn paths(&self) -> Vec<Str> {
+    pub(crate) fn paths(&self) -> Vec<Str> {
         self.0.upgrade().map(|front| front.all_paths().into_iter().collect()).unwrap_or_default()
     }
 }
@@ -152,7 +152,7 @@ impl Endpoint for Version {
 }
 
 /// An endpoint that returns 404 for nonexistent subpaths.
-pub struct NothingHere;
+pub(crate) struct NothingHere;
 
 #[async_trait]
 impl Endpoint for NothingHere {

@@ -18,19 +18,22 @@ mod socket;
 mod statusz;
 
 use apimachinery::{Value, codec::Media, meta::status::Status};
-pub use debug::{Profiles, SetVerbosity, Verbosity, VerbosityError};
+pub(crate) use debug::Profiles;
+pub use debug::{SetVerbosity, Verbosity, VerbosityError};
 pub use differences::Differences;
-pub use discovery::{Discovery, DiscoveryPaths, NoRemotes, RemoteGroups};
-pub use discovery_metrics::register_discovery;
+pub(crate) use discovery::NoRemotes;
+pub use discovery::{Discovery, DiscoveryPaths, RemoteGroups};
+pub(crate) use discovery_metrics::register_discovery;
 pub use flagz::Flagz;
 pub use forks::Forks;
 use http::{HeaderValue, StatusCode, header::CONTENT_TYPE};
-pub use index::{Build, Index, NothingHere, Version};
+pub(crate) use index::NothingHere;
+pub use index::{Build, Index, Version};
 pub use logs::Logs;
 pub use openapi::OpenApi;
 pub use snapshots::{RestoreGuard, Snapshots};
 pub use socket::DebugSocket;
-pub use statusz::Statusz;
+pub(crate) use statusz::Statusz;
 
 use crate::{
     negotiate::{Accepted, Form},

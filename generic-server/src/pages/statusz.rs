@@ -17,7 +17,7 @@ use crate::{endpoint::Endpoint, pages::Index, request::Request, response::Respon
 const API_PATHS: [&str; 5] = ["/.well-known", "/api", "/apis", "/openapi", "/openid"];
 
 /// The `/statusz` page.
-pub struct Statusz {
+pub(crate) struct Statusz {
     started: SystemTime,
     /// The version without the leading `v`.
     version: &'static str,
@@ -27,7 +27,7 @@ pub struct Statusz {
 
 impl Statusz {
     /// Creates the page for a server starting now. `version` looks like `v1.36.2`; `index` provides the paths.
-    pub fn new(version: &'static str, versions: Versions, index: Arc<Index>) -> Self {
+    pub(crate) fn new(version: &'static str, versions: Versions, index: Arc<Index>) -> Self {
         let emulated = Minor(versions.emulated);
         Statusz { started: SystemTime::now(), version: version.trim_start_matches('v'), emulated, index }
     }

@@ -106,7 +106,7 @@ async fn collect(body: Body, max_bytes: usize) -> Result<Bytes, Status> {
 }
 
 /// Returns the text of a Warning header.
-pub fn warning_text(header: &[u8]) -> String {
+pub(crate) fn warning_text(header: &[u8]) -> String {
     let header = String::from_utf8_lossy(header);
     let quoted = header.split_once('"').and_then(|(_, rest)| rest.strip_suffix('"')).unwrap_or(&header);
     let (mut text, mut characters) = (String::new(), quoted.chars());

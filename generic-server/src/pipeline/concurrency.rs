@@ -101,7 +101,7 @@ pub(super) fn free_for_waiting_create<F: Future>(
 
 impl Concurrency {
     /// Creates in-flight limits, where 0 means unlimited.
-    pub fn in_flight(reads: u64, writes: u64) -> Self {
+    pub(crate) fn in_flight(reads: u64, writes: u64) -> Self {
         let limit = |limit: u64| {
             let permits = usize::try_from(limit).unwrap_or(usize::MAX).min(Semaphore::MAX_PERMITS);
             (limit > 0).then(|| Arc::new(Semaphore::new(permits)))

@@ -140,7 +140,7 @@ impl Pipeline {
     }
 
     /// Handles one request.
-    pub async fn handle(self: Arc<Self>, request: http::Request<Incoming>) -> http::Response<Body> {
+    pub(crate) async fn handle(self: Arc<Self>, request: http::Request<Incoming>) -> http::Response<Body> {
         let (parts, body) = request.into_parts();
         let (body, rest) = RequestBody::new(body, parts.extensions.get());
         self.accept(parts, body, rest).await

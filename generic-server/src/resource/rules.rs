@@ -122,15 +122,11 @@ pub(super) struct Completion<T> {
 
 #[async_trait]
 impl<T: Object> Complete for Completion<T> {
-    async fn complete(&self, write: &mut Write<'_>, new: &Value, old: Option<Previous<'_>>) -> Result<Value, Status> {
-        self.complete_mutated(write, new, old, None).await
-    }
-
     fn partial_versions(&self) -> Option<Arc<dyn PartialVersions>> {
         if self.codecs.0.len() > 1 { Some(self.codecs.clone()) } else { None }
     }
 
-    async fn complete_mutated(
+    async fn complete(
         &self,
         write: &mut Write<'_>,
         new: &Value,

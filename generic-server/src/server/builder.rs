@@ -141,7 +141,7 @@ impl Builder {
 
     /// Builds the server with pages that refer back to it.
     #[doc(hidden)]
-    pub fn build_cyclic(self, pages: impl FnOnce(Self, &Weak<GenericServer>) -> Self) -> Arc<GenericServer> {
+    pub(crate) fn build_cyclic(self, pages: impl FnOnce(Self, &Weak<GenericServer>) -> Self) -> Arc<GenericServer> {
         Arc::new_cyclic(|server| pages(self, server).into_server())
     }
 

@@ -35,7 +35,6 @@ use crate::{
 type Table = Arc<ArcSwap<ResourceTable>>;
 
 /// A server whose port is bound and whose tasks run, but which accepts no connection until [`Self::serve`].
-#[non_exhaustive]
 pub struct PreparedServer {
     /// The bound port.
     pub listener: Listener,

@@ -18,7 +18,7 @@ use storage::cache::{FoundBy, Histogram, Initializations, Latencies, Metrics, Wa
 use super::ResourceTable;
 
 /// A metrics collector for the watch caches of the resources in the given tables.
-pub struct CacheMetrics {
+pub(crate) struct CacheMetrics {
     tables: Vec<Arc<ArcSwap<ResourceTable>>>,
     described: Vec<(&'static Family, Desc)>,
 }
@@ -252,7 +252,7 @@ fn latest_reads(metrics: &Metrics, lister: &Lister) -> Labelled {
 
 impl CacheMetrics {
     /// Creates the collector for the resources in these tables.
-    pub fn new(tables: Vec<Arc<ArcSwap<ResourceTable>>>) -> Self {
+    pub(crate) fn new(tables: Vec<Arc<ArcSwap<ResourceTable>>>) -> Self {
         let describe = |family: &'static Family| {
             let labels: Vec<&str> = LABELS.iter().chain(family.labels).copied().collect();
             (family, families::describe(family.name, family.help, &labels))

@@ -158,7 +158,7 @@ impl GroupRows {
     }
 
     /// Returns the group's discovery information.
-    pub fn discovery(&self) -> &[Group] {
+    pub(crate) fn discovery(&self) -> &[Group] {
         self.discovery.get_or_init(|| discovery::groups_of(self.listed().map(|e| &e.row)))
     }
 }

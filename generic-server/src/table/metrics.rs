@@ -17,7 +17,7 @@ const FAILED: f64 = -1.0;
 
 /// Periodically sampled storage metrics.
 #[derive(Clone)]
-pub struct StorageMetrics {
+pub(crate) struct StorageMetrics {
     objects: GaugeVec,
     bytes: GaugeVec,
     status: StatusMetrics,
@@ -26,7 +26,7 @@ pub struct StorageMetrics {
 
 impl StorageMetrics {
     /// Creates the metrics for a store and the resources in these tables.
-    pub fn new(registry: &Prometheus, store: Arc<dyn Store>, tables: Vec<Arc<ArcSwap<ResourceTable>>>) -> Self {
+    pub(crate) fn new(registry: &Prometheus, store: Arc<dyn Store>, tables: Vec<Arc<ArcSwap<ResourceTable>>>) -> Self {
         let objects =
             Opts::new("apiserver_storage_objects", "Stored objects by resource; -1 if they cannot be counted.");
         let bytes = Opts::new("apiserver_storage_size_bytes", "Bytes of the database on its disk.");
@@ -51,14 +51,14 @@ impl StorageMetrics {
 
     /// Also measures the stores of `--etcd-servers-overrides`.
     #[must_use]
-    pub fn with_overrides(self, stores: Vec<Arc<dyn Store>>) -> Self {
+    pub(crate) fn with_overrides(self, stores: Vec<Arc<dyn Store>>) -> Self {
         self.status.extend(stores);
         self
     }
 
     /// Counts objects every `count` (`--etcd-count-metric-poll-period`) and measures the database every `size`
     /// (`--etcd-db-metric-poll-interval`). Zero means never.
-    pub fn task(self, count: Duration, size: Duration) -> Task {
+    pub(crate) fn task(self, count: Duration, size: Duration) -> Task {
         Task::new("storage-object-count-tracker-hook", move |context| {
             let (counted, measured) = (self.clone(), self.clone());
             async move {

@@ -18,15 +18,15 @@ use apimachinery::{
     Str,
     meta::{GroupResource, GvrRef},
 };
-pub use cache_metrics::CacheMetrics;
+pub(crate) use cache_metrics::CacheMetrics;
 pub use group::{GroupRows, Visibility};
 use imbl::{OrdMap, ordmap::DiffItem};
 pub use install::{Endpoints, entries};
-pub use metrics::StorageMetrics;
+pub(crate) use metrics::StorageMetrics;
 use registry::{Registry, resource::Resource};
 pub(crate) use source::confirm_in;
 pub use source::{Lookup, TableSource, confirm, loaded};
-pub use store_metrics::StoreMetrics;
+pub(crate) use store_metrics::StoreMetrics;
 
 use crate::{
     endpoint::{AfterWrite, Endpoint},
@@ -87,25 +87,14 @@ impl ResourceTable {
 
     /// Returns a copy of the table with one group's rows replaced.
     #[must_use]
-    pub fn with_group(&self, group: &Str, entries: Vec<Arc<TableEntry>>) -> Self {
+    pub(crate) fn with_group(&self, group: &Str, entries: Vec<Arc<TableEntry>>) -> Self {
         self.with_rows(group, GroupRows::new(entries))
     }
 
     /// Returns a copy of the table with the rows of one custom resource added, replaced or, if there are none, removed.
     /// Fast regardless of the number of groups and resources.
     #[must_use]
-    pub fn with_custom(&self, resource: &GroupResource, entries: Vec<Arc<TableEntry>>) -> Self {
-        self.with_custom_as(resource, entries, Visibility::Listed)
-    }
-
-    /// Does what [`ResourceTable::with_custom`] does, for a resource that may be unlisted.
-    #[must_use]
-    pub fn with_custom_as(
-        &self,
-        resource: &GroupResource,
-        entries: Vec<Arc<TableEntry>>,
-        visibility: Visibility,
-    ) -> Self {
+    pub fn with_custom(&self, resource: &GroupResource, entries: Vec<Arc<TableEntry>>, visibility: Visibility) -> Self {
         let rows = self.group(&resource.group).cloned().unwrap_or_default();
         self.with_rows(&resource.group, rows.with_custom(&resource.resource, entries, visibility))
     }
@@ -175,7 +164,7 @@ impl ResourceTable {
     }
 
     /// Returns the group names.
-    pub fn group_names(&self) -> impl Iterator<Item = &Str> {
+    pub(crate) fn group_names(&self) -> impl Iterator<Item = &Str> {
         self.groups.keys()
     }
 
@@ -185,7 +174,7 @@ impl ResourceTable {
     }
 
     /// Returns whether any row belongs to this group.
-    pub fn has_group(&self, group: &str) -> bool {
+    pub(crate) fn has_group(&self, group: &str) -> bool {
         self.groups.contains_key(group)
     }
 

@@ -28,7 +28,7 @@ const COUNTS: [(&str, &str, &Count); 2] = [
 ];
 
 /// The store's metric families, collected at scrape time.
-pub struct StoreMetrics(Vec<Desc>);
+pub(crate) struct StoreMetrics(Vec<Desc>);
 
 impl Default for StoreMetrics {
     fn default() -> Self {

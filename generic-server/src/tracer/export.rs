@@ -69,7 +69,7 @@ fn dialer(options: &ExportOptions, destination: &Destination, egress: Option<&Di
 
 impl Exporting {
     /// Exports the remaining spans, with a short timeout.
-    pub async fn finish(self) {
+    pub(crate) async fn finish(self) {
         self.ended.cancel();
         let _ = tokio::time::timeout(LAST, self.task).await;
     }

@@ -163,11 +163,6 @@ impl Peer {
     pub(crate) fn count(&self, bytes: impl FnOnce() -> usize) -> Option<OpenRequest> {
         self.0.guest.as_ref()?.open_request(bytes)
     }
-
-    /// Returns the data shared by all requests on a connection, with which authentication results may be cached.
-    pub fn shared(&self) -> &Arc<PeerInfo> {
-        &self.0
-    }
 }
 
 impl std::ops::Deref for Peer {

@@ -32,6 +32,6 @@ pub(crate) use connection::{HANDSHAKE_ERRORS, STREAM_WINDOW};
 pub use lifecycle::{Lifecycle, ShutdownOptions};
 pub use listener::{BindOptions, Listener};
 pub(crate) use long_target::LongTarget;
-pub use tls::{CertificateFiles, CipherSuiteError, SniCertificate, Tls, TlsError, TlsOptions, known_cipher_suites};
+pub use tls::{CertificateFiles, SniCertificate, Tls, TlsError, TlsOptions, known_cipher_suites};
 #[doc(hidden)]
 pub use usage::{Hold, Usage};

@@ -44,11 +44,6 @@ pub enum TlsError {
     Options(String),
 }
 
-/// An unknown cipher suite name.
-#[derive(Debug, thiserror::Error)]
-#[error("Cipher suite {0} not supported or doesn't exist")]
-pub struct CipherSuiteError(pub String);
-
 /// A certificate (with its chain) and its key, as PEM files.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CertificateFiles {
@@ -166,7 +161,7 @@ impl Tls {
 
     /// Reloads changed files until canceled.
     #[boxed::future]
-    pub async fn watch_files(self: Arc<Self>, cancel: CancellationToken) {
+    pub(crate) async fn watch_files(self: Arc<Self>, cancel: CancellationToken) {
         let paths = pairs(&self.options).flat_map(|pair| [&pair.certificate, &pair.key]);
         let paths: Vec<_> = paths.chain(&self.options.client_ca_files).cloned().collect();
         let state = reload::ReloadState::register("TLS certificate, key or CA", paths.clone());

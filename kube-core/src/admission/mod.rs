@@ -46,9 +46,9 @@ use auth::Authorizer;
 pub use event_rate::EventLimit;
 pub use image_policy::ImagePolicySettings;
 pub use namespace_lifecycle::NamespaceLifecycle;
-pub use node_selectors::NodeSelectorSettings;
+pub(crate) use node_selectors::NodeSelectorSettings;
 pub use plugin_config::PluginConfigError;
-pub use pod_security::PodSecuritySettings;
+pub(crate) use pod_security::PodSecuritySettings;
 pub(crate) use pod_security::metrics::register as register_pod_security;
 pub(crate) use priority::system_classes;
 pub use quota::{LimitedResource, Recount};
@@ -57,11 +57,10 @@ use registry::{
     admission::{Admission, AlwaysAdmit, Attributes, Operation, OwnChain},
     features::{FeatureGate, Features},
 };
-pub use toleration_limits::TolerationSettings;
+pub(crate) use toleration_limits::TolerationSettings;
 
 /// The settings of the admission plugins.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct PluginOptions {
     /// How long pods stay on a node that is not ready, in seconds.
     pub not_ready_toleration_seconds: i64,

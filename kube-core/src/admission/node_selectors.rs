@@ -22,7 +22,7 @@ const DEFAULT: &str = "clusterDefaultNodeSelector";
 type Labels = BTreeMap<Str, Str>;
 
 /// The configured selector strings, by namespace.
-pub type NodeSelectorSettings = BTreeMap<Str, Str>;
+pub(crate) type NodeSelectorSettings = BTreeMap<Str, Str>;
 
 /// Reads the configuration.
 ///

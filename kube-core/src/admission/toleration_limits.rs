@@ -29,7 +29,7 @@ const ALLOWED: &str = "scheduler.alpha.kubernetes.io/tolerationsWhitelist";
 
 /// The default and allowed tolerations for namespaces that specify none.
 #[derive(Clone, Debug, Default)]
-pub struct TolerationSettings {
+pub(crate) struct TolerationSettings {
     defaults: Vec<Value>,
     allowed: Vec<Value>,
 }

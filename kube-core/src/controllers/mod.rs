@@ -7,7 +7,6 @@ pub mod selection;
 /// A controller that `--controllers` can select.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[allow(missing_docs, reason = "`CONTROLLERS` describes each")]
-#[non_exhaustive]
 pub enum Controller {
     Namespace,
     ServiceAccount,

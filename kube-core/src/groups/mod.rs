@@ -23,7 +23,6 @@ pub(crate) mod scheduling;
 pub(crate) mod storage;
 pub(crate) mod storagemigration;
 
-#[doc(hidden)]
 pub use batch::schedule::CronSchedule;
 use registry::resource::Resource;
 

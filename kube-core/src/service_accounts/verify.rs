@@ -80,13 +80,13 @@ impl Verifier {
 
     /// Enables token usage metrics. Only one verifier per registry may do so.
     #[must_use]
-    pub fn counting_uses(self, metrics: &prometheus::Registry) -> Self {
+    pub(crate) fn counting_uses(self, metrics: &prometheus::Registry) -> Self {
         Verifier { uses: Uses::registered(metrics), ..self }
     }
 
     /// Enables recording token use on secrets.
     #[must_use]
-    pub fn noting_uses(self, secrets: Arc<Registry>) -> Self {
+    pub(crate) fn noting_uses(self, secrets: Arc<Registry>) -> Self {
         Verifier { secrets: Some(secrets), ..self }
     }
 

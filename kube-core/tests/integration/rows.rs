@@ -67,7 +67,7 @@ fn discovery_made_from_the_rows_says_what_the_real_server_says() {
 fn alpha_and_beta_versions_are_served_where_they_are_asked_for() {
     let served = |pairs: &[(&str, &str)], gates: &[&'static str]| -> Vec<String> {
         let pairs = pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
-        let apis = Enablement::parse(&pairs).expect("versions that there are");
+        let apis = Enablement::parse(apimachinery::compatibility::DEFAULT, &pairs).expect("versions that there are");
         let settings =
             RegistrySettings { apis, features: gates.iter().copied().collect(), ..RegistrySettings::default() };
         let rows = kube_core::resources();
@@ -107,7 +107,10 @@ fn a_server_that_behaves_like_an_older_version_serves_what_the_real_one_does() {
         let is_on = |row: &Resource| features.allows(row.availability.gate);
         let rows: Vec<Resource> = kube_core::resources().into_iter().filter(is_on).collect();
         let emulation = Emulation { minor, forward: words.contains(&"forward"), named_forward: false };
-        let apis = Enablement::parse(&pairs).expect("classes").emulating(emulation, &rows).expect("may be served");
+        let apis = Enablement::parse(apimachinery::compatibility::DEFAULT, &pairs)
+            .expect("classes")
+            .emulating(emulation, &rows)
+            .expect("may be served");
         let served = rows.iter().filter(|row| !row.group.is_empty() && apis.serves(row));
         let served: BTreeSet<String> = served.map(|row| format!("{}/{}", row.api_version(), row.plural)).collect();
         assert_eq!(served.iter().map(String::as_str).collect::<BTreeSet<_>>(), expected, "{flags}");
@@ -120,7 +123,9 @@ fn a_server_that_behaves_like_an_older_version_serves_what_that_had() {
         let pairs = pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
         let rows = kube_core::resources();
         let emulation = Emulation { minor, forward, named_forward };
-        let apis = Enablement::parse(&pairs).expect("versions that there are").emulating(emulation, &rows);
+        let apis = Enablement::parse(apimachinery::compatibility::DEFAULT, &pairs)
+            .expect("versions that there are")
+            .emulating(emulation, &rows);
         let apis = apis.map_err(|why| why.to_string())?;
         let served = rows.iter().filter(|row| apis.serves(row));
         Ok::<_, String>(served.map(|row| format!("{}/{}", row.api_version(), row.plural)).collect::<Vec<_>>())

@@ -13,7 +13,6 @@ use super::source::{Hook, WebhookSource};
 pub struct WebhookInventory(Arc<Mutex<Vec<Arc<WebhookSource>>>>);
 
 /// One admission webhook.
-#[non_exhaustive]
 pub struct WebhookState {
     /// The kind of its configuration.
     pub kind: Str,

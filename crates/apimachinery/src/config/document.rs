@@ -59,7 +59,7 @@ pub fn read_document(text: &[u8]) -> Result<Value, DocumentError> {
 ///
 /// # Errors
 /// The value is not a string.
-pub fn type_text<'a>(document: &'a Value, key: &str) -> Result<&'a str, DocumentError> {
+pub(crate) fn type_text<'a>(document: &'a Value, key: &str) -> Result<&'a str, DocumentError> {
     match document.get(key) {
         None | Some(Value::Null) => Ok(""),
         Some(Value::String(text)) => Ok(text),

@@ -8,7 +8,7 @@ use crate::{Value, value::MAX_DEFERRED_DEPTH};
 
 /// The maximum nesting depth of objects and lists, unless [`allow_upstream_depth`] raises it. It fits any thread's
 /// stack. Handwritten objects stay below 50.
-pub const MAX_DEPTH: usize = 512;
+pub(crate) const MAX_DEPTH: usize = 512;
 
 /// The maximum nesting depth in upstream's decoders.
 pub(super) const UPSTREAM_DEPTH: usize = 10_000;

@@ -76,7 +76,7 @@ pub fn encode_pretty(value: &Value) -> Vec<u8> {
 }
 
 /// Appends the indented encoding of a value at nesting depth `level`.
-pub fn encode_pretty_into(out: &mut Vec<u8>, value: &Value, level: usize) {
+pub(crate) fn encode_pretty_into(out: &mut Vec<u8>, value: &Value, level: usize) {
     write_pretty(out, value, level);
 }
 

@@ -17,9 +17,10 @@ pub(crate) mod verbatim;
 
 pub use decode::{decode, decode_shallow, decode_shallow_as, decode_strict, strict_findings};
 pub(crate) use decode::{decode_own, unquote};
-pub use depth::{DEEP_STACK, MAX_DEPTH, allow_upstream_depth, depth, is_deeper_than, max_depth};
+pub(crate) use depth::MAX_DEPTH;
+pub use depth::{DEEP_STACK, allow_upstream_depth, depth, is_deeper_than, max_depth};
 pub(crate) use encode::write_quoted;
-pub use encode::{encode, encode_into, encode_pretty, encode_pretty_into, encode_text, is_longer_than, write_string};
+pub use encode::{encode, encode_into, encode_pretty, encode_text, is_longer_than, write_string};
 pub use error::JsonError;
 pub(crate) use lexer::{mend_utf8, mended_strings};
 pub use order::{Part, encode_document, encode_document_pretty, encode_part_into};

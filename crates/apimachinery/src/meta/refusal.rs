@@ -16,7 +16,6 @@ const MAX_RECORDED: usize = 64 << 20;
 
 /// Why a write is refused, or gets a warning.
 #[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
 pub enum RefusalCause {
     /// A field fails its kind's validation or its schema.
     Field(FieldErrorKind, BadValue),

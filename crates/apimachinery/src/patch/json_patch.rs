@@ -10,7 +10,7 @@ use crate::{
 };
 
 /// The maximum number of operations in a patch. Larger patches are rejected with 413.
-pub const MAX_OPERATIONS: usize = 10_000;
+pub(crate) const MAX_OPERATIONS: usize = 10_000;
 
 /// Applies all operations in order; if one fails, the patch fails.
 ///

@@ -46,9 +46,10 @@ pub enum PatchError {
     Internal(String),
 }
 
+#[cfg(test)]
 impl PatchError {
     /// Returns the HTTP status code.
-    pub fn code(&self) -> u16 {
+    pub(crate) fn code(&self) -> u16 {
         match self {
             PatchError::BadRequest(_) => 400,
             PatchError::TooLarge(_) => 413,

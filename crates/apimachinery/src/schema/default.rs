@@ -28,7 +28,7 @@ pub fn try_apply_defaults(schema: &Schema, value: &mut Value) -> Result<(), TooL
 }
 
 /// Removes null fields whose schema is not nullable and has no default.
-pub fn drop_nulls(schema: &Schema, value: &mut Value) {
+pub(crate) fn drop_nulls(schema: &Schema, value: &mut Value) {
     if has_nulls(schema, value) {
         remove_nulls(schema, value);
     }

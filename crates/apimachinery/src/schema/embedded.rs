@@ -12,7 +12,7 @@ use crate::{
 /// nothing if nothing changes.
 ///
 /// Fails where upstream fails to decode the object: on mistyped metadata, or a non-string apiVersion or kind.
-pub fn coerce_embedded(schema: &Schema, value: &mut Value) -> Result<Vec<String>, FieldError> {
+pub(crate) fn coerce_embedded(schema: &Schema, value: &mut Value) -> Result<Vec<String>, FieldError> {
     let mut unknown = Vec::new();
     coerce(schema, false, value, &Path::ROOT, &mut unknown)?;
     unknown.sort_unstable();

@@ -24,20 +24,20 @@ pub(crate) use builtin::named_go_type;
 pub use clamp::clamp;
 pub use custom::{prune_converted, read_applied, read_applied_unpruned, read_custom, read_metadata, read_sent};
 pub(crate) use decode::go_type;
+pub(crate) use decode::packed_base64;
 pub use decode::{
-    DecodeError, Origin, check_text, decode, decode_defaulted, decode_from, decode_text, is_zero_time, normalize_empty,
-    normalize_read, omit_empty, packed_base64,
+    DecodeError, Origin, check_text, decode, decode_defaulted, decode_text, is_zero_time, normalize_empty,
+    normalize_read, omit_empty,
 };
-pub use default::{apply_defaults, drop_nulls, try_apply_defaults};
-pub use embedded::{coerce_embedded, validate_embedded};
+pub(crate) use default::drop_nulls;
+pub use default::{apply_defaults, try_apply_defaults};
+pub use embedded::validate_embedded;
 pub use lazy::LazySchema;
 pub use notation::{Notation, NotationReader};
 pub use pattern::Pattern;
-pub use prune::{prune, prune_part};
+pub use prune::prune;
+pub(crate) use prune::prune_part;
 pub use quantities::align_quantities;
 pub use stored::decode_stored;
 pub use types::*;
-pub use validate::{
-    Semantics, has_format, is_format_of, is_known_format, is_unchanged, list_errors, ratchet, validate, validate_lists,
-    validate_update,
-};
+pub use validate::{Semantics, has_format, is_format_of, is_unchanged, validate, validate_lists, validate_update};

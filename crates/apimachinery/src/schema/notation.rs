@@ -37,7 +37,6 @@ struct Scope {
 
 /// The rule for which a [`Notation`] is put back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum NotationReader {
     /// A comparison of whole structs, which sees every empty list and map.
     DeepEqual,

@@ -23,7 +23,7 @@ pub fn prune(schema: &Schema, value: &mut Value) -> Vec<String> {
 }
 
 /// Like [`prune`], for a value below the root, such as a schema default.
-pub fn prune_part(schema: &Schema, value: &mut Value) -> Vec<String> {
+pub(crate) fn prune_part(schema: &Schema, value: &mut Value) -> Vec<String> {
     run(Spec::part(Some(schema)), value)
 }
 

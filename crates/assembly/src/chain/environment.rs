@@ -48,7 +48,7 @@ impl Environment {
 
     /// Passes on a step's result. A dry run records an error instead, and gets `None`, for which the caller puts in a
     /// stand-in.
-    pub fn step<T>(&self, result: Result<T>) -> Result<Option<T>> {
+    pub(crate) fn step<T>(&self, result: Result<T>) -> Result<Option<T>> {
         match (result, &self.dry_run) {
             (Err(error), Some(errors)) => {
                 errors.lock().push(error);
@@ -59,7 +59,11 @@ impl Environment {
     }
 
     /// Runs a step that changes the machine. A dry run calls `probe` in its place, which says whether it would work.
-    pub fn effect<T>(&self, run: impl FnOnce() -> Result<T>, probe: impl FnOnce() -> Result<()>) -> Result<Option<T>> {
+    pub(crate) fn effect<T>(
+        &self,
+        run: impl FnOnce() -> Result<T>,
+        probe: impl FnOnce() -> Result<()>,
+    ) -> Result<Option<T>> {
         if self.is_dry_run() { self.step(probe()).map(|_| None) } else { run().map(Some) }
     }
 

@@ -17,7 +17,6 @@ use super::{Environment, assemble};
 const LOAD_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The server, and its ways to other servers. It runs until its runtime ends.
-#[non_exhaustive]
 pub struct TrialServer {
     /// The entry point of requests.
     pub pipeline: Arc<Pipeline>,

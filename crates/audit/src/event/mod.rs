@@ -31,7 +31,8 @@ pub enum Stage {
 
 impl Stage {
     /// All stages, in upstream's order.
-    pub const ALL: [Stage; 4] = [Stage::RequestReceived, Stage::ResponseStarted, Stage::ResponseComplete, Stage::Panic];
+    pub(crate) const ALL: [Stage; 4] =
+        [Stage::RequestReceived, Stage::ResponseStarted, Stage::ResponseComplete, Stage::Panic];
 
     /// Returns the name used in policies and events.
     pub const fn name(self) -> &'static str {
@@ -59,7 +60,7 @@ pub struct User {
 
 /// The target object of a request.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct ObjectReference {
+pub(crate) struct ObjectReference {
     /// The resource.
     pub resource: Str,
     /// The namespace.
@@ -98,7 +99,7 @@ impl Document {
 
 /// An error encoding an event as JSON.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Failure(pub String);
+pub(crate) struct Failure(pub String);
 
 /// An event in the encodings that backends need.
 pub(crate) struct Prepared {

@@ -14,7 +14,7 @@ pub(super) use validation::check_issuer;
 pub use validation::{Authenticators, IssuerRules, validate};
 
 /// The file's kind.
-pub const KIND: ConfigKind = ConfigKind {
+pub(crate) const KIND: ConfigKind = ConfigKind {
     group: "apiserver.config.k8s.io",
     kind: "AuthenticationConfiguration",
     versions: &["v1", "v1beta1", "v1alpha1"],

@@ -46,7 +46,7 @@ impl Algorithm {
     }
 
     /// Returns the key type that the algorithm uses.
-    pub fn key_type(self) -> KeyType {
+    pub(crate) fn key_type(self) -> KeyType {
         match self {
             Es256 => KeyType::P256,
             Es384 => KeyType::P384,

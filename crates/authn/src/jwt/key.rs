@@ -28,7 +28,7 @@ pub enum VerifyingKeyError {
 
 /// An error parsing a JSON Web Key Set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum KeySetError {
+pub(crate) enum KeySetError {
     /// The key set is not an object.
     #[error("no object")]
     NoObject,
@@ -129,7 +129,7 @@ impl VerifyingKey {
     }
 
     /// Parses a JSON Web Key. Returns `None` for invalid keys and unsupported types (shared secrets, Ed25519).
-    pub fn of_jwk(jwk: &Value) -> Option<Self> {
+    pub(crate) fn of_jwk(jwk: &Value) -> Option<Self> {
         let text = |name: &str| jwk.str_at(&[name]);
         let number =
             |name: &str| apimachinery::codec::base64::decode_url(text(name)?).ok().filter(|bytes| !bytes.is_empty());
@@ -184,7 +184,7 @@ impl VerifyingKey {
 ///
 /// # Errors
 /// The document is not a valid key set.
-pub fn keys_of_set(document: &Value) -> Result<Vec<VerifyingKey>, KeySetError> {
+pub(crate) fn keys_of_set(document: &Value) -> Result<Vec<VerifyingKey>, KeySetError> {
     let keys = match document.get("keys") {
         None | Some(Value::Null) if document.as_object().is_some() => return Ok(Vec::new()),
         Some(keys) => keys.as_array().ok_or(KeySetError::NoList)?,

@@ -9,7 +9,8 @@ use apimachinery::{
     codec::{base64::decode_url, json},
 };
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD as BASE64};
-pub use key::{KeySetError, KeyType, VerifyingKey, VerifyingKeyError, keys_of_set};
+pub(crate) use key::keys_of_set;
+pub use key::{KeyType, VerifyingKey, VerifyingKeyError};
 
 /// The maximum token length, in bytes: all that a request's headers can hold.
 const MAX_LEN: usize = 1 << 20;
@@ -52,12 +53,12 @@ impl<'a> Token<'a> {
     }
 
     /// Returns the token's declared signing algorithm.
-    pub fn algorithm(&self) -> &str {
+    pub(crate) fn algorithm(&self) -> &str {
         self.header.str_at(&["alg"]).unwrap_or_default()
     }
 
     /// Returns whether the token's embedded key, if any, is public. That key is never used.
-    pub fn has_public_key(&self) -> bool {
+    pub(crate) fn has_public_key(&self) -> bool {
         let Some(key) = self.header.get("jwk").filter(|key| !key.is_null()) else { return true };
         matches!(key.str_at(&["kty"]), Some("RSA" | "EC" | "OKP")) && key.get("d").is_none()
     }
@@ -88,14 +89,14 @@ pub fn assemble<E>(
 }
 
 /// Returns the `kid` in a token's header if it is set but not a string.
-pub fn wrong_key_id(text: &str) -> Option<Value> {
+pub(crate) fn wrong_key_id(text: &str) -> Option<Value> {
     let header = decode_url(text.split('.').next()?).ok()?;
     let id = json::decode(&header).ok()?.get("kid")?.clone();
     (!id.is_null() && id.as_str().is_none()).then_some(id)
 }
 
 /// Returns the unverified issuer of a token, if the input is a token at all.
-pub fn claimed_issuer(text: &str) -> Option<Str> {
+pub(crate) fn claimed_issuer(text: &str) -> Option<Str> {
     let mut parts = text.split('.');
     let (_, claims, _, None) = (parts.next()?, parts.next()?, parts.next()?, parts.next()) else { return None };
     if text.len() > MAX_LEN {

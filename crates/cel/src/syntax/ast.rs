@@ -151,25 +151,25 @@ impl Fold {
 /// The functions that operators call.
 pub mod operator {
     #![allow(missing_docs, reason = "the names say it")]
-    pub const CONDITIONAL: &str = "_?_:_";
+    pub(crate) const CONDITIONAL: &str = "_?_:_";
     pub const OR: &str = "_||_";
-    pub const AND: &str = "_&&_";
-    pub const NOT: &str = "!_";
-    pub const EQUALS: &str = "_==_";
-    pub const NOT_EQUALS: &str = "_!=_";
-    pub const LESS: &str = "_<_";
-    pub const LESS_EQUALS: &str = "_<=_";
-    pub const GREATER: &str = "_>_";
-    pub const GREATER_EQUALS: &str = "_>=_";
-    pub const IN: &str = "@in";
-    pub const ADD: &str = "_+_";
-    pub const SUBTRACT: &str = "_-_";
-    pub const MULTIPLY: &str = "_*_";
-    pub const DIVIDE: &str = "_/_";
-    pub const MODULO: &str = "_%_";
-    pub const NEGATE: &str = "-_";
-    pub const INDEX: &str = "_[_]";
-    pub const OPT_INDEX: &str = "_[?_]";
+    pub(crate) const AND: &str = "_&&_";
+    pub(crate) const NOT: &str = "!_";
+    pub(crate) const EQUALS: &str = "_==_";
+    pub(crate) const NOT_EQUALS: &str = "_!=_";
+    pub(crate) const LESS: &str = "_<_";
+    pub(crate) const LESS_EQUALS: &str = "_<=_";
+    pub(crate) const GREATER: &str = "_>_";
+    pub(crate) const GREATER_EQUALS: &str = "_>=_";
+    pub(crate) const IN: &str = "@in";
+    pub(crate) const ADD: &str = "_+_";
+    pub(crate) const SUBTRACT: &str = "_-_";
+    pub(crate) const MULTIPLY: &str = "_*_";
+    pub(crate) const DIVIDE: &str = "_/_";
+    pub(crate) const MODULO: &str = "_%_";
+    pub(crate) const NEGATE: &str = "-_";
+    pub(crate) const INDEX: &str = "_[_]";
+    pub(crate) const OPT_INDEX: &str = "_[?_]";
     pub const OPT_SELECT: &str = "_?._";
-    pub const NOT_STRICTLY_FALSE: &str = "@not_strictly_false";
+    pub(crate) const NOT_STRICTLY_FALSE: &str = "@not_strictly_false";
 }

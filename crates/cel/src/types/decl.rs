@@ -275,7 +275,7 @@ impl Decl {
     }
 
     /// Looks up a field by its name in expressions. Reserved words that parse as field names also match unescaped.
-    pub fn field(&self, name: &str) -> Option<&FieldDecl> {
+    pub(crate) fn field(&self, name: &str) -> Option<&FieldDecl> {
         self.find(name).or_else(|| if is_reserved(name) { self.find(&format!("__{name}__")) } else { None })
     }
 
@@ -436,7 +436,7 @@ fn object_name(root: &Schema, field: &str, max: u64) -> Decl {
 }
 
 /// Escapes a field name for use in expressions. Returns `None` if the name cannot be represented.
-pub fn escape(name: &str) -> Option<Cow<'_, str>> {
+pub(crate) fn escape(name: &str) -> Option<Cow<'_, str>> {
     let special = |c: char| matches!(c, '_' | '.' | '-' | '/');
     let first = name.chars().next()?;
     if !(first.is_ascii_alphabetic() || special(first))

@@ -73,7 +73,7 @@ impl Type {
     }
 
     /// Returns an optional's inner type, or `None` for other types.
-    pub fn optional_of(&self) -> Option<&Type> {
+    pub(crate) fn optional_of(&self) -> Option<&Type> {
         match self {
             Type::Opaque(name, params) if name == OPTIONAL => params.first(),
             _ => None,

@@ -191,7 +191,7 @@ impl Value {
     }
 
     /// Returns the runtime type.
-    pub fn type_of(&self) -> Type {
+    pub(crate) fn type_of(&self) -> Type {
         match self {
             Value::Null => Type::Null,
             Value::Bool(_) => Type::Bool,

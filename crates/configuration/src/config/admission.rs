@@ -70,7 +70,6 @@ static PLUGINS: [Plugin; 41] = [
 
 /// The enabled admission plugins and their settings.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Admission {
     /// The plugin names, in execution order.
     pub plugins: Vec<&'static str>,

@@ -21,7 +21,6 @@ const HOUR: Duration = Duration::from_secs(3600);
 
 /// Authentication settings.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Authentication {
     /// `--anonymous-auth` (off if authorization allows everything), or the configuration file's setting.
     pub anonymous: Anonymous,

@@ -63,7 +63,7 @@ impl Authorization {
     }
 
     /// Returns whether there is an authorizer of this type.
-    pub fn has(&self, of_type: AuthorizerType) -> bool {
+    pub(crate) fn has(&self, of_type: AuthorizerType) -> bool {
         self.authorizers.iter().any(|authorizer| authorizer.of_type == of_type)
     }
 

@@ -12,7 +12,6 @@ use super::{Findings, path};
 
 /// The backups that a server takes by itself.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct BackupSettings {
     /// The schedule, if there is one.
     pub schedule: Option<Backups>,
@@ -35,7 +34,6 @@ pub struct Backups {
 
 /// `--backup-url` and its flags.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct ContinuousBackup {
     /// The destination, as it was given.
     pub url: String,

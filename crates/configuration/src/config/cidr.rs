@@ -19,7 +19,7 @@ pub struct Cidr {
 
 impl Cidr {
     /// Returns the address at this offset; `None` if it is outside the network.
-    pub fn nth(&self, distance: u128) -> Option<IpAddr> {
+    pub(crate) fn nth(&self, distance: u128) -> Option<IpAddr> {
         let free = self.bits() - u32::from(self.prefix);
         if free < 128 && distance >> free != 0 {
             return None;

@@ -4,7 +4,6 @@ use flags::Parsed;
 
 /// The settings for custom resources.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct CustomResources {
     /// `--crd-change-warnings`.
     pub warns_of_changes: bool,

@@ -25,7 +25,7 @@ use outbound::{
 use super::Findings;
 
 /// The proxy for each configured network; `None` means a direct connection.
-pub type Selections = Vec<(Network, Option<Proxy>)>;
+pub(crate) type Selections = Vec<(Network, Option<Proxy>)>;
 
 const KIND: ConfigKind = ConfigKind {
     group: "apiserver.k8s.io",

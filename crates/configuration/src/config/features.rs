@@ -33,7 +33,7 @@ pub(super) fn apis(flags: &Parsed, versions: Versions, features: &GateState, fin
         forward: flags.bool("emulation-forward-compatible"),
         named_forward: flags.bool("runtime-config-emulation-forward-compatible"),
     };
-    let apis = Enablement::parse_for(versions.binary(), &flags.map("runtime-config"));
+    let apis = Enablement::parse(versions.binary(), &flags.map("runtime-config"));
     // Going through the rows is expensive, and only emulation needs them.
     let apis = apis.map_err(|error| error.to_string());
     let apis = match versions.emulates() {

@@ -40,7 +40,7 @@ pub use cidr::Cidr;
 pub use controllers::Controllers;
 pub use custom_resources::CustomResources;
 pub use early_log::collect as collect_warnings;
-pub use egress::Selections as EgressSelections;
+pub(crate) use egress::Selections as EgressSelections;
 use flags::Parsed;
 pub use generic_server::{
     logging::{LogFormat, Logging},
@@ -69,7 +69,6 @@ use crate::record::Record;
 
 /// The server configuration.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Config {
     /// `--data-dir`: the embedded store, certificates, keys, the admin's kubeconfig.
     pub data_dir: PathBuf,

@@ -29,11 +29,6 @@ pub struct Services {
 }
 
 impl Services {
-    /// Returns the address of the `kubernetes` service.
-    pub fn api_server_ip(&self) -> Option<IpAddr> {
-        self.cluster_ip_ranges.first()?.nth(1)
-    }
-
     pub(super) fn from_flags(flags: &Parsed, features: &GateState, findings: &mut Findings) -> Self {
         let text = flags.text("service-cluster-ip-range");
         let text = if text.is_empty() { "10.0.0.0/24" } else { &text };

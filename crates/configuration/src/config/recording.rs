@@ -8,7 +8,6 @@ use super::{Simulation, path};
 
 /// The records that a server keeps.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Recording {
     /// `--record-refusals`. A server that simulates nodes is for tests, so it records them by default.
     pub refusals: bool,

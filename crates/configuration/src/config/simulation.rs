@@ -8,7 +8,6 @@ use super::path;
 
 /// The settings for simulated nodes.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Simulation {
     /// `--simulate-nodes`; zero simulates nothing.
     pub nodes: u32,

@@ -98,7 +98,7 @@ fn no_flags_make_a_configuration() {
     assert!(config.storage.etcd.is_none());
     assert_eq!(config.storage.prefix, "/registry");
     assert_eq!(config.storage.event_ttl.as_secs(), 3600);
-    assert_eq!(config.services.api_server_ip().map(|ip| ip.to_string()).as_deref(), Some("10.0.0.1"));
+    assert_eq!(config.pki().serving.service_addresses[0].to_string(), "10.0.0.1");
     assert_eq!(config.services.node_ports, (30_000, 32_767));
     assert_eq!(config.kubelet.address_types.len(), 5);
     assert!(config.admission.plugins.contains(&"NamespaceLifecycle"));
@@ -156,7 +156,7 @@ fn flags_become_the_configuration() {
     assert_eq!(config.serving.cipher_suites[1], "TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256");
     assert_eq!(config.serving.curves, [29, 23]);
     assert_eq!(config.serving.connection.response_headers[0].1, "max-age=31536000; includeSubDomains");
-    assert_eq!(config.services.api_server_ip().map(|ip| ip.to_string()).as_deref(), Some("10.96.0.1"));
+    assert_eq!(config.pki().serving.service_addresses[0].to_string(), "10.96.0.1");
     assert_eq!(config.authentication.service_accounts.issuers, ["https://a", "b"]);
     assert_eq!(config.authentication.service_accounts.audiences, ["https://a", "b"]);
     assert_eq!(config.storage.etcd.map(|etcd| etcd.servers.len()), Some(2));

@@ -137,7 +137,7 @@ impl Download<'_> {
         };
         let lacks = |what| Damage::new(format!("the base of {} lacks {what}", span.chain.id.directory()), None);
         let (moment, snapshot) = (found.ok_or_else(|| lacks("that moment"))?, ScratchFile::new()?);
-        embedded::roll_back_to(base.path(), moment.revision, &mut File::create(snapshot.path())?)?;
+        embedded::roll_back(base.path(), moment.revision, &mut File::create(snapshot.path())?)?;
 
         // The keys may have changed between the moment and this base. Those of the chain before then fit.
         let earlier = self.timeline.retained().take_while(|it| it.chain.id != span.chain.id);

@@ -62,7 +62,7 @@ impl Remote {
     }
 
     /// Returns the newest generation that has a chain of the store in a data directory, or of what it came from.
-    pub fn generation_of(&self, data_dir: &Path) -> Option<String> {
+    pub(crate) fn generation_of(&self, data_dir: &Path) -> Option<String> {
         let parent = Position::load(data_dir, &self.url).ok()??.parent?;
         self.catalog.lineage(parent.generation).find(|(_, it)| it.end().is_some()).map(|(id, _)| id.to_string())
     }

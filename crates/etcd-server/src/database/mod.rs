@@ -22,7 +22,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 
 use self::applier::{Applier, Feed};
 pub(crate) use self::replay::Replay;
-pub use self::snapshot::start_from_saved;
+pub(crate) use self::snapshot::start_from_saved;
 use crate::{
     error::Refusal,
     lease::{Leases, Remaining},
@@ -113,7 +113,7 @@ impl Shared {
 }
 
 /// A database in a data directory.
-pub struct Database {
+pub(crate) struct Database {
     shared: Arc<Shared>,
     queue: mpsc::UnboundedSender<Queued>,
     room: Arc<Semaphore>,
@@ -124,7 +124,11 @@ pub struct Database {
 impl Database {
     /// Opens the database in a directory, creating it if needed. Requires a multi-threaded runtime.
     #[boxed::future]
-    pub async fn open(dir: &Path, options: EmbeddedOptions, limits: Limits) -> Result<Arc<Database>, storage::Error> {
+    pub(crate) async fn open(
+        dir: &Path,
+        options: EmbeddedOptions,
+        limits: Limits,
+    ) -> Result<Arc<Database>, storage::Error> {
         // Clients drive compaction, and keys expire with their leases.
         let options = EmbeddedOptions { compaction_interval: std::time::Duration::ZERO, ..options };
         let path = dir.to_owned();
@@ -255,7 +259,7 @@ impl Database {
     }
 
     /// Returns the current revision.
-    pub fn revision(&self) -> i64 {
+    pub(crate) fn revision(&self) -> i64 {
         self.shared.state.load().revision
     }
 
@@ -316,7 +320,7 @@ impl Database {
     }
 
     /// Waits for a fatal failure and returns the reason.
-    pub async fn failed(&self) -> String {
+    pub(crate) async fn failed(&self) -> String {
         let mut ended = self.ended.clone();
         tokio::select! {
             error = self.shared.store.failed() => error.to_string(),
@@ -326,7 +330,7 @@ impl Database {
     }
 
     /// Stops accepting requests, finishes those in flight, and closes the store.
-    pub async fn close(&self) {
+    pub(crate) async fn close(&self) {
         // The applier may already have exited.
         let _ = self.queue.send(Queued { work: Work::Stop, bytes: 0, _room: None });
         let _ = self.ended.clone().wait_for(|ended| *ended).await;

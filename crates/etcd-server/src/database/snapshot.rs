@@ -9,7 +9,7 @@ use storage::embedded::{holds_store, start_from};
 ///
 /// # Errors
 /// The file is unreadable, corrupt, truncated, from a newer version, or not a snapshot of this store.
-pub fn start_from_saved(snapshot: &Path, dir: &Path) -> anyhow::Result<()> {
+pub(crate) fn start_from_saved(snapshot: &Path, dir: &Path) -> anyhow::Result<()> {
     if holds_store(dir) {
         return Ok(());
     }

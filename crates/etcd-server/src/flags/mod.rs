@@ -43,7 +43,7 @@ pub struct Flags {
 }
 
 /// Returns the help text for all flags.
-pub fn help() -> String {
+pub(crate) fn help() -> String {
     let entry = |flag: &Flag| {
         let value = if flag.kind == ValueKind::Bool { "" } else { " VALUE" };
         format!("  --{}{value}\n        {}\n", flag.name, flag.description())

@@ -22,7 +22,6 @@ pub struct SendError {
 
 /// What a request has failed at.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum SendErrorKind {
     /// No connection was made.
     Connect,

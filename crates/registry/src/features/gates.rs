@@ -18,7 +18,7 @@ pub enum Stage {
 
 impl Stage {
     /// Returns the label for help text and metrics; empty for stable features.
-    pub const fn label(self) -> &'static str {
+    pub(crate) const fn label(self) -> &'static str {
         match self {
             Stage::Alpha => "ALPHA",
             Stage::Beta => "BETA",
@@ -79,13 +79,13 @@ impl Gate {
     }
 
     /// Returns whether a release's server recognizes the gate.
-    pub fn is_in(&self, release: u32) -> bool {
+    pub(crate) fn is_in(&self, release: u32) -> bool {
         self.at(release).is_some() && !REMOVED.iter().any(|(gate, since)| *since <= release && gate.name() == self.name)
     }
 }
 
 /// Looks up a gate by name.
-pub fn find(name: &str) -> Option<&'static Gate> {
+pub(crate) fn find(name: &str) -> Option<&'static Gate> {
     GATES.iter().find(|gate| gate.name == name)
 }
 
@@ -105,7 +105,7 @@ macro_rules! gates {
         }
 
         /// The definition of each [`FeatureGate`], in the same order.
-        pub static GATES: &[Gate] = &[$(Gate { name: stringify!($name), phases: &$phases },)*];
+        pub(crate) static GATES: &[Gate] = &[$(Gate { name: stringify!($name), phases: &$phases },)*];
     };
 }
 

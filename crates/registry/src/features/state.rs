@@ -112,7 +112,7 @@ impl GateState {
     }
 
     /// Returns all gates in the emulated version, with their maturity and whether they are enabled.
-    pub fn known(&self) -> impl Iterator<Item = (&'static Gate, Spec, bool)> {
+    pub(crate) fn known(&self) -> impl Iterator<Item = (&'static Gate, Spec, bool)> {
         let spec = |gate: &'static Gate| Some((gate, gate.at(self.versions.emulated)?));
         let gates = GATES.iter().filter(|gate| gate.is_in(self.versions.binary()));
         gates.filter_map(spec).map(|(gate, spec)| (gate, spec, self.is_wanted(gate)))

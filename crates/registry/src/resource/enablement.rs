@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use apimachinery::{
-    compatibility::{BINARY, DEFAULT},
+    compatibility::BINARY,
     go_text::quote,
     meta::{GroupVersion, GroupVersionResource, GvrRef},
 };
@@ -84,19 +84,11 @@ pub struct Enablement {
 }
 
 impl Enablement {
-    /// Parses the flag's key-value pairs.
+    /// Parses the flag's key-value pairs, with the group versions of a release.
     ///
     /// # Errors
     /// A pair is invalid.
-    pub fn parse(pairs: &BTreeMap<String, String>) -> Result<Self, EnablementError> {
-        Self::parse_for(DEFAULT, pairs)
-    }
-
-    /// Like [`Enablement::parse`], with the group versions of a release.
-    ///
-    /// # Errors
-    /// A pair is invalid.
-    pub fn parse_for(release: u32, pairs: &BTreeMap<String, String>) -> Result<Self, EnablementError> {
+    pub fn parse(release: u32, pairs: &BTreeMap<String, String>) -> Result<Self, EnablementError> {
         let pairs = &complete(pairs);
         if pairs.len() == 1 && pairs.get("api/all").is_some_and(|value| value == "false") {
             return Err(EnablementError::Nothing);
@@ -233,7 +225,7 @@ mod tests {
     fn parse(text: &str) -> Result<Enablement, String> {
         let pairs = text.split(',').map(|pair| pair.split_once('=').unwrap_or((pair, "")));
         let pairs = pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
-        Enablement::parse(&pairs).map_err(|why| why.to_string())
+        Enablement::parse(apimachinery::compatibility::DEFAULT, &pairs).map_err(|why| why.to_string())
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! The group versions registered in Kubernetes.
 
 /// Every group version registered in the core API server of [`apimachinery::compatibility::BINARY`], served or not.
-pub const REGISTERED: &[(&str, &[&str])] = &[
+pub(crate) const REGISTERED: &[(&str, &[&str])] = &[
     ("", &["v1"]),
     ("admissionregistration.k8s.io", &["v1", "v1alpha1", "v1beta1"]),
     ("apps", &["v1", "v1beta1", "v1beta2"]),

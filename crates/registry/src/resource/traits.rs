@@ -117,13 +117,13 @@ impl KindTraits {
     };
 
     /// Returns whether the kind has a generation.
-    pub fn has_generation(&self) -> bool {
+    pub(crate) fn has_generation(&self) -> bool {
         self.generation != Generation::None
     }
 
     /// Returns whether a non-status update increments the generation. (A status that has a subresource is already reset
     /// to the old one.)
-    pub fn counts_as_change(&self, new: &Value, old: &Value) -> bool {
+    pub(crate) fn counts_as_change(&self, new: &Value, old: &Value) -> bool {
         match self.generation {
             Generation::None => false,
             Generation::Members(members) => members.iter().any(|member| {
@@ -135,7 +135,7 @@ impl KindTraits {
     }
 
     /// Generates a name from this generateName.
-    pub fn generate_name(&self, base: &str) -> String {
+    pub(crate) fn generate_name(&self, base: &str) -> String {
         if self.has_literal_names { base.to_owned() } else { names::generate_name(base) }
     }
 }

@@ -111,7 +111,7 @@ impl StoredForm {
 
     /// Creates the form of custom resources, which each stay in whichever of `versions` they were stored in. Every object
     /// is pruned and defaulted on read. `_settled` has no effect: a revision does not tell an object's schema.
-    pub fn custom(row: &Resource, versions: &[Resource], _settled: Revision) -> Self {
+    pub(crate) fn custom(row: &Resource, versions: &[Resource], _settled: Revision) -> Self {
         Self::of_schemas(row, versions, None)
     }
 
@@ -165,7 +165,7 @@ impl StoredForm {
     }
 
     /// Returns the prefix of every object. A list of built-in objects sends the rest after a `{`.
-    pub fn head(&self) -> &Bytes {
+    pub(crate) fn head(&self) -> &Bytes {
         &self.head
     }
 
@@ -253,7 +253,7 @@ impl StoredForm {
     }
 
     /// Encodes an unstored object for a response, keeping the version it came with.
-    pub fn encode_unstored(&self, object: &Value) -> Bytes {
+    pub(crate) fn encode_unstored(&self, object: &Value) -> Bytes {
         let head = self.head_of(object);
         encode_after(self.sent_head(head).unwrap_or(head), object, true)
     }
@@ -261,7 +261,7 @@ impl StoredForm {
     /// Encodes a custom resource as it is, and seals it if readers would leave it so. One that was converted from another
     /// version has that version's defaults rather than its own, and gets the schema's at read time. Returns the bytes
     /// and the object that readers see.
-    pub fn encode_bare(&self, object: Value) -> Result<(Bytes, Value), DecodeError> {
+    pub(crate) fn encode_bare(&self, object: Value) -> Result<(Bytes, Value), DecodeError> {
         let mut read = object.clone();
         if let Some(custom) = &self.custom {
             custom.bring_up_to_date(&mut read)?;
@@ -283,7 +283,7 @@ impl StoredForm {
 
     /// Returns whether two stored values hold the same object in the same version, before any defaults and regardless
     /// of encoding. If `stored` is protobuf, only what protobuf can hold is compared.
-    pub fn same(&self, stored: &[u8], other: &[u8]) -> bool {
+    pub(crate) fn same(&self, stored: &[u8], other: &[u8]) -> bool {
         let read = |bytes: &[u8]| {
             let mut object = match bytes.starts_with(protobuf::MAGIC) {
                 true => protobuf::decode(bytes).ok()?,
@@ -300,7 +300,7 @@ impl StoredForm {
     }
 
     /// Splices the revision into bytes that this form has encoded.
-    pub fn with_revision(&self, stored: &Bytes, revision: Revision) -> Result<Bytes, DecodeError> {
+    pub(crate) fn with_revision(&self, stored: &Bytes, revision: Revision) -> Result<Bytes, DecodeError> {
         Ok(match self.any_seal().is_some() && self.is_own(stored) {
             true if let Some(decoded) = self.read_in_flight(stored, revision) => decoded.bytes,
             true => self.read_form(stored.trim_ascii_end(), revision)?.bytes,

@@ -25,19 +25,15 @@ pub struct Previous<'a> {
 #[async_trait]
 pub trait Complete: Send + Sync {
     /// Returns `new`, which is in the request's version, in the storage version, or refuses it.
-    async fn complete(&self, write: &mut Write<'_>, new: &Value, old: Option<Previous<'_>>) -> Result<Value, Status>;
-
-    /// Like [`Self::complete`]. If admission has `mutated` the whole object, what the request's version lacks comes from
-    /// that, and not from the old one.
-    async fn complete_mutated(
+    /// If admission has `mutated` the whole object, what the request's version lacks comes from that, and not from the
+    /// old one.
+    async fn complete(
         &self,
         write: &mut Write<'_>,
         new: &Value,
         old: Option<Previous<'_>>,
-        _mutated: Option<&Value>,
-    ) -> Result<Value, Status> {
-        self.complete(write, new, old).await
-    }
+        mutated: Option<&Value>,
+    ) -> Result<Value, Status>;
 
     /// Returns the kind's versions, if this step keeps fields that some of them lack.
     fn partial_versions(&self) -> Option<Arc<dyn PartialVersions>> {

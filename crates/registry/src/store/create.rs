@@ -202,7 +202,7 @@ impl Registry {
         }
         let (mut completed, mut whole) = (None, None);
         if let Some(step) = &self.complete {
-            let to_store = step.complete_mutated(write, &object, None, mutated).await?;
+            let to_store = step.complete(write, &object, None, mutated).await?;
             whole = self.show_completed(&mut object, &to_store, None)?;
             completed = Some(to_store);
         }

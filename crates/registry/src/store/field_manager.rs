@@ -22,7 +22,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 #[allow(deprecated, reason = "released")]
-pub use crate::compat::{read_applied, read_applied_with_warnings};
+pub(crate) use crate::compat::{read_applied, read_applied_with_warnings};
 use crate::{
     decode,
     decode::deletion::DELETION_TIME,

@@ -75,7 +75,7 @@ impl Lister {
 
     /// Creates a lister for a resource served in these rows' versions and starts its cache. `others` holds the rows of
     /// unserved versions that objects may have been stored in.
-    pub fn start_versions(
+    pub(crate) fn start_versions(
         row: Resource,
         versions: Vec<Resource>,
         others: Vec<Resource>,

@@ -63,7 +63,6 @@ pub fn register_storage_operations(registry: &Prometheus) {
 
 /// The storage operations of the last minutes. Clones share them.
 #[derive(Clone, Default)]
-#[non_exhaustive]
 pub struct RecentOperations {
     /// All operations. A failure is what `etcd_request_errors_total` counts, unless its caller hardly waited.
     pub outcomes: Outcomes,

@@ -266,7 +266,7 @@ impl Registry {
         let mut whole = None;
         if let Some(step) = &self.complete {
             let previous = Previous { shown: old, stored: &current.value };
-            to_store = step.complete_mutated(write, &to_store, Some(previous), mutated).await?;
+            to_store = step.complete(write, &to_store, Some(previous), mutated).await?;
             whole = self.show_completed(&mut new, &to_store, Some(&current.value))?;
         }
         let attributes = write.attributes(Operation::Update, name, Some(old)).with_whole_objects(whole);

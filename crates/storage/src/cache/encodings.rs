@@ -17,7 +17,7 @@ pub struct FormId(pub u32);
 
 impl FormId {
     /// The JSON that the cache always holds.
-    pub const JSON: FormId = FormId(0);
+    pub(crate) const JSON: FormId = FormId(0);
     /// The whole object as protobuf, in the version of that JSON.
     pub const PROTOBUF: FormId = FormId(3);
 }

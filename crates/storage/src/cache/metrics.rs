@@ -85,7 +85,6 @@ impl Waits {
 
 /// The lists that have filled a cache, or failed to.
 #[derive(Clone, Copy, Debug, Default)]
-#[non_exhaustive]
 pub struct Initializations {
     /// Non-cumulative counts for each of [`Initializations::BOUNDS`], plus an overflow bucket.
     pub counts: [u64; 13],
@@ -109,7 +108,6 @@ const LIST_BOUNDS: &[f64] = &[
 const DISPATCH_BOUNDS: &[f64] = &[0.0001, 0.0005, 0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0];
 
 /// The times that a cache measures in later releases.
-#[non_exhaustive]
 pub struct Latencies {
     /// Lists from the store with their decoding, by whether the store streamed them.
     pub lists: [Histogram; 2],
@@ -158,7 +156,7 @@ impl Cache {
         self.shared.latencies.as_deref()
     }
 
-    /// Returns how often [`Cache::read_prefix_without_fallback`] has spared the store. [`Metrics::latest_reads`] leaves
+    /// Returns how often [`Cache::list_without_fallback`] has spared the store. [`Metrics::latest_reads`] leaves
     /// those out.
     pub fn skipped_fallbacks(&self) -> u64 {
         self.shared.counters.skipped_fallbacks.get()

@@ -171,14 +171,8 @@ impl Cache {
         self.read_for(at, Some(Listed::key(key))).await
     }
 
-    /// Like [`Cache::read_prefix`] of the latest state, but if the feed lags, it fails with [`CacheError::TooLarge`]
-    /// and spares the store.
-    #[boxed::future]
-    pub async fn read_prefix_without_fallback(&self, prefix: &str, limit: usize) -> Result<Snapshot, CacheError> {
-        self.join_parts(self.list_without_fallback(prefix, None, limit).await?).await
-    }
-
-    /// Like [`Cache::read_prefix_without_fallback`], for one page; see [`Cache::list`].
+    /// Like [`Cache::list`] of the latest state, but if the feed lags, it fails with [`CacheError::TooLarge`] and spares
+    /// the store.
     #[boxed::future]
     pub async fn list_without_fallback(
         &self,

@@ -78,7 +78,7 @@ impl Cache {
     }
 
     /// Returns the latest snapshot and whether it is known to be current. A remote store may be ahead.
-    pub fn peek_all(&self) -> (Snapshot, bool) {
+    pub(crate) fn peek_all(&self) -> (Snapshot, bool) {
         let delivered = self.delivered();
         (self.known(delivered), delivered.is_some())
     }

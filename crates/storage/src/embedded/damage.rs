@@ -62,7 +62,6 @@ pub(crate) fn with_advice(error: Error) -> Error {
 
 /// A value that is missing or fails its checksum.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct DamagedValue {
     /// The key.
     pub key: Arc<str>,

@@ -85,11 +85,11 @@ pub use self::{
     files::{FileSystem, LocalFiles, UnsyncedFiles},
     format::VERSION as STORE_FORMAT,
     multi_key::LogPart,
-    repair::{LostWrites, MissingValues, Outcome, Repaired, repair, repair_with_search},
+    repair::{LostWrites, MissingValues, Outcome, Repaired, repair},
     restore::{Restored, restore_into},
     shipping::LogEntry,
     snapshot::{
-        Fork, Log, LogVisitor, SNAPSHOT_FORM, Salvaged, Snapshot, holds_store, roll_back, roll_back_to, roll_forward,
+        Fork, Log, LogVisitor, SNAPSHOT_FORM, Salvaged, Snapshot, holds_store, roll_back, roll_forward,
         salvage_snapshot, scan_snapshot, start_from, verify, write_times,
     },
     times::{Difference, Differences},

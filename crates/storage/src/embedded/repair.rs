@@ -32,7 +32,6 @@ const COMMIT_BYTES: usize = 16 << 20;
 /// The result of a repair. A key that it does not name is as the damaged store had it, unless one of the `lost` writes
 /// changed it.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Repaired {
     /// The number of keys in the new store.
     pub keys: usize,
@@ -50,7 +49,6 @@ pub struct Repaired {
 
 /// What became of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Outcome {
     /// No value is left.
     Lost,
@@ -64,7 +62,6 @@ pub enum Outcome {
 
 /// Consecutive revisions whose writes are lost. Compaction may have made some of them irrelevant before.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct LostWrites {
     /// The revisions.
     pub revisions: RangeInclusive<Revision>,
@@ -78,19 +75,14 @@ pub struct LostWrites {
 /// and no process may write to it meanwhile. Blocks.
 ///
 /// `backup` is the directory of a closed store that was started from a snapshot of the damaged one. It supplies what
-/// the damage has hit, and nothing else.
+/// the damage has hit, and nothing else. `search` may supply the values that are damaged there too.
 ///
 /// Keys keep their revisions and lifetimes. History is compacted, and new revisions continue above any that the damaged
 /// store can have issued.
 ///
 /// Damage is no error. Fails with [`Error::NewerFormat`], [`Error::Locked`], [`Error::NoSpace`], or
 /// [`Error::Unavailable`], also if `damaged` holds no store, `new` holds one, or the backup is of another.
-pub fn repair(damaged: &Path, new: &Path, backup: Option<&Path>) -> Result<Repaired, Error> {
-    repair_with_search(damaged, new, backup, &mut |_| {})
-}
-
-/// Like [`repair()`], and lets `search` supply the values that are damaged in the backup too.
-pub fn repair_with_search(
+pub fn repair(
     damaged: &Path,
     new: &Path,
     backup: Option<&Path>,

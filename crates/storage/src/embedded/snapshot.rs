@@ -27,7 +27,7 @@ use self::{
     trailer::{Form, Trailer, UNSUMMED},
 };
 pub use self::{
-    point_in_time::{Log, LogVisitor, roll_back, roll_back_to, roll_forward, write_times},
+    point_in_time::{Log, LogVisitor, roll_back, roll_forward, write_times},
     saved::{Salvaged, salvage_snapshot, scan_snapshot, verify},
     start::{holds_store, start_from},
     trailer::NEWEST as SNAPSHOT_FORM,

@@ -103,7 +103,7 @@ impl Connection {
     ///
     /// # Errors
     /// The connection is closed.
-    pub async fn ping(&self) -> Result<(), SpdyError> {
+    pub(crate) async fn ping(&self) -> Result<(), SpdyError> {
         let answered = {
             let mut ping = self.shared.ping.lock();
             let id = if ping.last == 0 || ping.last > 0x7fff_fffd {
@@ -124,7 +124,7 @@ impl Connection {
     }
 
     /// Waits until the connection is closed.
-    pub async fn gone(&self) {
+    pub(crate) async fn gone(&self) {
         self.shared.gone.cancelled().await;
     }
 }

@@ -22,7 +22,7 @@ impl Idle {
     }
 
     /// Waits until there has been no activity for the given duration.
-    pub async fn lasted(&self, patience: Duration) {
+    pub(crate) async fn lasted(&self, patience: Duration) {
         loop {
             let until = *self.0.lock() + patience;
             if until <= Instant::now() {

@@ -23,4 +23,4 @@ const PONG: u8 = 10;
 /// The close code for normal completion.
 pub const NORMAL: u16 = 1000;
 /// The close code for a protocol violation by the client.
-pub const PROTOCOL_ERROR: u16 = 1002;
+pub(crate) const PROTOCOL_ERROR: u16 = 1002;

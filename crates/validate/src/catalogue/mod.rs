@@ -37,7 +37,6 @@ pub(crate) type Schemas = BTreeMap<GroupVersionKind, Value>;
 
 /// Where schemas are looked for.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Catalogue {
     /// Templates of paths and URLs, in order. `default` stands for the built-in kinds, which need no schema.
     pub locations: Vec<String>,

@@ -32,6 +32,7 @@ use apimachinery::{Str, Value};
 use auth::User;
 
 use self::session::Session;
+pub(crate) use self::session::run;
 pub(crate) use self::{
     cause::{Found, plain, reported},
     doubts::{Doubt, drop_lone_sequel},
@@ -39,7 +40,7 @@ pub(crate) use self::{
     order::Parameters,
     session::{is_listed, run_within},
 };
-pub use self::{cluster::Cluster, collector::Collector, findings::of_status, session::run};
+pub use self::{cluster::Cluster, collector::Collector, findings::of_status};
 use crate::{
     document::{ApplyMode, Deliveries, Document},
     outcome::{Identity, Origin},
@@ -50,8 +51,7 @@ const STAND_IN_UID: &str = "00000000-0000-4000-8000-000000000000";
 
 /// The documents of a run.
 #[derive(Default)]
-#[non_exhaustive]
-pub struct Inputs {
+pub(crate) struct Inputs {
     /// What is judged.
     pub documents: Vec<Document>,
     /// What the cluster has.
@@ -73,7 +73,6 @@ pub(crate) struct Surroundings<'a> {
 
 /// How documents are judged.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Options {
     /// The namespace of the objects that name none.
     pub namespace: String,

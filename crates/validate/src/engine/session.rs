@@ -43,7 +43,7 @@ use crate::{
 ///
 /// # Errors
 /// The control plane has failed.
-pub async fn run(
+pub(crate) async fn run(
     cluster: Cluster,
     inputs: Inputs,
     options: &Options,

@@ -90,7 +90,6 @@ pub struct Input {
 
 /// A reason not to judge anything.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum InputError {
     /// A pattern of file names is not a regular expression.
     #[error("invalid file name pattern {0:?}: {1}")]
@@ -148,7 +147,7 @@ impl Reader {
     ///
     /// # Errors
     /// A path does not exist, or the input is over a limit.
-    pub fn read(&mut self, paths: &[PathBuf]) -> Result<Input, InputError> {
+    pub(crate) fn read(&mut self, paths: &[PathBuf]) -> Result<Input, InputError> {
         self.read_candidates(walk::candidates(&self.allowed.around(paths), paths, &self.ignored)?)
     }
 
@@ -215,7 +214,7 @@ impl Reader {
     ///
     /// # Errors
     /// Also if there is no document.
-    pub fn read_some(&mut self, paths: &[PathBuf]) -> Result<Input, InputError> {
+    pub(crate) fn read_some(&mut self, paths: &[PathBuf]) -> Result<Input, InputError> {
         let before = self.skipped.len();
         let input = self.read_manifests(paths)?;
         if !input.documents.is_empty() || !input.refused.is_empty() {

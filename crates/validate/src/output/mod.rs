@@ -23,7 +23,8 @@ use std::{
 
 use apimachinery::codec::yaml;
 
-pub use self::{coverage::count_unchecked, kubeconform::KubeconformReport, progress::Progress};
+pub(crate) use self::progress::Progress;
+pub use self::{coverage::count_unchecked, kubeconform::KubeconformReport};
 use crate::{
     input::{Located, Locator, Position, Reader, SkipReason},
     outcome::{Identity, Outcome, Severity, Totals, Verdict},
@@ -31,7 +32,6 @@ use crate::{
 
 /// The form of a report.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Format {
     /// As a compiler shows errors.
     #[default]
@@ -48,7 +48,7 @@ pub enum Format {
 
 impl Format {
     /// The names that [`FromStr`] takes, besides kubeconform's `pretty` for text.
-    pub const NAMES: [&'static str; 5] = ["text", "json", "junit", "sarif", "github"];
+    pub(crate) const NAMES: [&'static str; 5] = ["text", "json", "junit", "sarif", "github"];
 }
 
 impl FromStr for Format {

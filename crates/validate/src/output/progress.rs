@@ -16,7 +16,7 @@ const INTERVAL: Duration = Duration::from_millis(100);
 const ERASE: &str = "\r\x1b[K";
 
 /// Shows progress on standard error, if that is a terminal. Dropping it erases the line.
-pub struct Progress(Option<Mutex<State>>);
+pub(crate) struct Progress(Option<Mutex<State>>);
 
 struct State {
     due: Instant,
@@ -25,13 +25,13 @@ struct State {
 
 impl Progress {
     /// Starts the clock.
-    pub fn new() -> Progress {
+    pub(crate) fn new() -> Progress {
         let state = State { due: Instant::now() + DELAY, is_shown: false };
         Progress(super::is_capable_terminal(&io::stderr()).then(|| Mutex::new(state)))
     }
 
     /// Notes that `done` of `total` documents are checked.
-    pub fn show(&self, done: usize, total: usize) {
+    pub(crate) fn show(&self, done: usize, total: usize) {
         let Some(state) = &self.0 else { return };
         let (mut state, now) = (state.lock(), Instant::now());
         if now >= state.due {

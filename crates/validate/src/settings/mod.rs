@@ -70,7 +70,6 @@ type Removed = (Origin, String, String);
 
 /// Where the settings come from.
 #[derive(Default)]
-#[non_exhaustive]
 pub struct SettingsSource {
     /// The file that the user names, which is trusted. Otherwise the repository's is taken, which is not.
     pub named: Option<PathBuf>,
@@ -134,7 +133,7 @@ fn boundary_of(file: &Path, allowed: &[PathBuf]) -> Boundary {
 impl Settings {
     /// Returns the file at the root of the repository that a path is in. Outside a repository, it is in that path or
     /// in the working directory.
-    pub fn find(path: &Path) -> Option<PathBuf> {
+    pub(crate) fn find(path: &Path) -> Option<PathBuf> {
         let roots = git::root(path).map_or_else(|| vec![path.to_owned(), PathBuf::new()], |root| vec![root]);
         roots.into_iter().map(|root| root.join(NAME)).find(|file| file.is_file())
     }
@@ -143,7 +142,7 @@ impl Settings {
     ///
     /// # Errors
     /// It cannot be read, or is invalid.
-    pub fn read(file: &Path) -> Result<Settings, CheckError> {
+    pub(crate) fn read(file: &Path) -> Result<Settings, CheckError> {
         SettingsSource { named: Some(file.to_owned()), ..SettingsSource::default() }.load(file)
     }
 

@@ -49,7 +49,7 @@ impl Pem {
     ///
     /// # Errors
     /// See [`Self::key_for`].
-    pub fn certified(
+    pub(crate) fn certified(
         &mut self,
         (chain, leaf): (Vec<CertificateDer<'static>>, Certificate),
         provider: &CryptoProvider,

@@ -120,7 +120,7 @@ impl Pem {
     }
 
     /// Returns the line and cause for each block that has not been used.
-    pub fn skipped(&self) -> impl Iterator<Item = (usize, String)> {
+    pub(crate) fn skipped(&self) -> impl Iterator<Item = (usize, String)> {
         self.sections.iter().filter(|section| !section.used).map(|section| (section.line, section.cause()))
     }
 

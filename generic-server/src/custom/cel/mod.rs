@@ -184,7 +184,7 @@ impl RuleTree {
     }
 
     /// Returns whether evaluation is expected to be slow even on a small object.
-    pub fn takes_long(&self) -> bool {
+    pub(crate) fn takes_long(&self) -> bool {
         self.has_been_slow.load(Relaxed)
     }
 

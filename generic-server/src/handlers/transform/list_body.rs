@@ -43,7 +43,7 @@ const KEPT: usize = 4 << 20;
 
 impl View {
     /// Responds with a list of cached objects.
-    pub async fn list(
+    pub(crate) async fn list(
         mut self,
         lister: &Arc<Lister>,
         mut objects: Vec<Arc<Object>>,

@@ -26,7 +26,7 @@ use apimachinery::{
 use async_trait::async_trait;
 use checks::{Finding, Pod, reasons, told};
 use generic_server::audit;
-pub use policy::PodSecuritySettings;
+pub(crate) use policy::PodSecuritySettings;
 use policy::{Demand, Labels, Level, MODES, Policy};
 use registry::{
     Lister,

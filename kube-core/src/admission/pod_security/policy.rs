@@ -151,7 +151,7 @@ fn invalid(label: &str, value: &str, why: &str) -> FieldError {
 
 /// The cluster-wide Pod Security defaults and exemptions.
 #[derive(Clone, Debug, Default)]
-pub struct PodSecuritySettings {
+pub(crate) struct PodSecuritySettings {
     pub(super) defaults: Policy,
     users: Vec<Str>,
     namespaces: Vec<Str>,
@@ -163,7 +163,7 @@ impl PodSecuritySettings {
     ///
     /// # Errors
     /// The configuration is invalid.
-    pub fn read(config: &Value) -> Result<Self, PluginConfigError> {
+    pub(crate) fn read(config: &Value) -> Result<Self, PluginConfigError> {
         const KIND: &str = "PodSecurityConfiguration";
         let known = [
             ("pod-security.admission.config.k8s.io/v1", KIND),

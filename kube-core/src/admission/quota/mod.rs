@@ -81,7 +81,7 @@ impl LimitedResource {
     ///
     /// # Errors
     /// The configuration is invalid.
-    pub fn all_of(config: &Value) -> Result<Vec<Self>, PluginConfigError> {
+    pub(crate) fn all_of(config: &Value) -> Result<Vec<Self>, PluginConfigError> {
         let known = [
             ("apiserver.config.k8s.io/v1", "ResourceQuotaConfiguration"),
             ("resourcequota.admission.k8s.io/v1beta1", "Configuration"),

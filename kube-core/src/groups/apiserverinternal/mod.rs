@@ -4,7 +4,7 @@ mod precondition;
 mod publish;
 mod rules;
 
-pub use publish::{StorageVersionPublisher, of_servers, storage_versions};
+pub use publish::{StorageVersionPublisher, of_servers};
 use registry::{
     printer::{AGE, Doc, NAME, Table, UNSET, age, items, name, some_of, text},
     resource::Resource,

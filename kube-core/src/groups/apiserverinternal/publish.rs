@@ -29,11 +29,6 @@ const INTERVAL: Duration = Duration::from_secs(600);
 /// The condition type indicating that all servers agree.
 const EQUAL: &str = "AllEncodingVersionsEqual";
 
-/// Writes a StorageVersion for each built-in resource that the tables serve.
-pub fn storage_versions(registry: &Arc<Registry>, tables: RestMapper, host: &str) -> Task {
-    StorageVersionPublisher::new(registry, tables, host).task().best_effort()
-}
-
 /// Publishes this server's storage versions, and holds back the writes that must not precede them.
 #[derive(Clone)]
 pub struct StorageVersionPublisher {

@@ -10,7 +10,6 @@ use std::sync::Arc;
 
 use auth::Authorizer;
 pub use authorizer::Rbac;
-#[doc(hidden)]
 pub use authorizer::Rule as PolicyRule;
 pub(crate) use authorizer::{Rule, same_but_for_owners};
 pub(crate) use bootstrap::node_rules;

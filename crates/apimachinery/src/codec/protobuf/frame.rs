@@ -19,14 +19,6 @@ pub fn watch_frame(event_type: &str, object: &[u8]) -> Vec<u8> {
     out
 }
 
-/// Returns the first frame's content and the remaining bytes, or `None` if the frame is incomplete or longer than `max`
-/// (in which case more input will not help).
-pub fn read_frame(bytes: &[u8], max: usize) -> Option<(&[u8], &[u8])> {
-    let (len, rest) = bytes.split_first_chunk::<4>()?;
-    let len = usize::try_from(u32::from_be_bytes(*len)).ok().filter(|len| *len <= max)?;
-    rest.split_at_checked(len)
-}
-
 /// Returns the event type and the enveloped object of the WatchEvent in a frame.
 pub fn watch_event(content: &[u8]) -> Result<(&str, &[u8]), ProtoError> {
     let (mut event_type, mut object): (&str, &[u8]) = ("", &[]);

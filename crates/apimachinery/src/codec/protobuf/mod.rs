@@ -28,7 +28,7 @@ pub use decode::{decode, decode_as, decode_raw, decode_sent};
 pub use edit::{with_resource_version, without_member};
 pub use encode::{encode, encode_as, encode_raw, message_of};
 pub use envelope::{Envelope, MAGIC, envelope, wrap};
-pub use frame::{read_frame, watch_event, watch_frame};
+pub use frame::{watch_event, watch_frame};
 pub use list::{item_len, list_frame, put_item};
 pub use plan::has_message;
 pub use transcode::{transcode, transcode_lossless, transcode_message, transcode_raw};

@@ -223,11 +223,5 @@ fn a_watch_frame_holds_the_event() {
         frame.len(),
         4 + usize::try_from(u32::from_be_bytes([frame[0], frame[1], frame[2], frame[3]])).expect("fits")
     );
-    let mut stream = frame.clone();
-    stream.extend_from_slice(b"rest");
-    let (content, rest) = read_frame(&stream, 1 << 20).expect("complete");
-    assert_eq!(rest, b"rest");
-    assert_eq!(watch_event(content), Ok(("ADDED", object.as_slice())));
-    assert_eq!(read_frame(&frame[..frame.len() - 1], 1 << 20), None);
-    assert_eq!(read_frame(&frame, 3), None);
+    assert_eq!(watch_event(&frame[4..]), Ok(("ADDED", object.as_slice())));
 }

@@ -45,9 +45,6 @@ use crate::{
     schema::Schema,
 };
 
-/// The maximum length of a manager name, in bytes.
-pub const MAX_MANAGER: usize = 128;
-
 /// Schemas and conversions for the other versions of a kind.
 pub trait Versions {
     /// Returns the schema of a version (`apps/v1`), or none if it is no longer served, in which case its entries are
@@ -172,17 +169,6 @@ pub enum ApplyError {
     /// 500 without a reason: upstream's response to a configuration that does not match the type.
     #[error("{0}")]
     Internal(String),
-}
-
-impl ApplyError {
-    /// Returns the HTTP status code.
-    pub fn code(&self) -> u16 {
-        match self {
-            ApplyError::BadRequest(_) => 400,
-            ApplyError::Conflict { .. } => 409,
-            ApplyError::Internal(_) => 500,
-        }
-    }
 }
 
 /// Applies a configuration to the live object, if any. Returns the merged object with its managers, not yet defaulted,

@@ -415,7 +415,8 @@ fn configurations_that_do_not_fit_are_refused() {
     let write = story.write("anna", "", NOW);
     let other = json(r#"{"apiVersion":"v1","kind":"Secret","metadata":{"name":"c"}}"#);
     let e = apply(None, &other, &story.schema, &write, false).expect_err("another kind");
-    assert_eq!((e.code(), e.to_string().as_str()), (400, "invalid object type: /v1, Kind=Secret"));
+    assert!(matches!(e, ApplyError::BadRequest(_)));
+    assert_eq!(e.to_string(), "invalid object type: /v1, Kind=Secret");
 }
 
 #[test]

@@ -69,7 +69,7 @@ impl Gated {
     }
 
     /// Returns whether an object uses the feature, which lets its updates set all the gated members.
-    pub fn is_used_in(&self, object: &Value) -> bool {
+    pub(crate) fn is_used_in(&self, object: &Value) -> bool {
         self.places.iter().any(|place| place.is_use && has(object, &place.above, place))
     }
 

@@ -141,7 +141,7 @@ fn find(GvkRef { group, version, kind }: GvkRef<'_>) -> Option<TypeId> {
 }
 
 /// Looks up a definition by its protobuf message name (`k8s.io.api.core.v1.PodSpec`).
-pub fn by_message(message: &str) -> Option<TypeId> {
+pub(crate) fn by_message(message: &str) -> Option<TypeId> {
     let name = message.strip_prefix("k8s.io.")?;
     match name.strip_prefix("api.") {
         Some(short) => by_short_name(short),
@@ -173,7 +173,7 @@ pub fn type_name(id: TypeId) -> &'static str {
 }
 
 /// Returns the last segment of the type's Go package: `v1`, `resource`, `intstr`, `runtime`.
-pub fn package(id: TypeId) -> &'static str {
+pub(crate) fn package(id: TypeId) -> &'static str {
     short_name(id).rsplit('.').nth(1).expect("names have packages")
 }
 

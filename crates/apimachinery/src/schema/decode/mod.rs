@@ -66,7 +66,11 @@ pub fn decode_text(schema: &Schema, value: Value, text: Option<&[u8]>) -> Result
 }
 
 /// Like [`decode_text`], for a document of any origin.
-pub fn decode_from(schema: &Schema, value: Value, origin: Origin<'_>) -> Result<(Value, Vec<String>), DecodeError> {
+pub(crate) fn decode_from(
+    schema: &Schema,
+    value: Value,
+    origin: Origin<'_>,
+) -> Result<(Value, Vec<String>), DecodeError> {
     Decoder::new(origin).document(schema, value)
 }
 
@@ -451,7 +455,7 @@ fn quantity(value: Value) -> Result<Value, DecodeError> {
 
 /// Normalizes base64 like a Go round trip, which accepts and drops line breaks and spare trailing bits. On error,
 /// returns the offset of the invalid byte.
-pub fn packed_base64(text: &Str) -> Result<Str, usize> {
+pub(crate) fn packed_base64(text: &Str) -> Result<Str, usize> {
     crate::base64::normalize(text).map_err(|error| error.offset)
 }
 

@@ -13,7 +13,6 @@ use crate::{
 
 /// Where a document comes from.
 #[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
 pub enum Origin<'t> {
     /// No text is known.
     Unknown,

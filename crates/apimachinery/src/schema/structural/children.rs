@@ -33,7 +33,6 @@ impl Keyword<'_> {
 
 /// A node directly below another.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Child<'a> {
     /// Where it is written.
     pub keyword: Keyword<'a>,

@@ -50,7 +50,7 @@ fn walk(schema: &Schema, value: &Value, at: &Path<'_>, errors: &mut Vec<FieldErr
 }
 
 /// Validates one list against its list type.
-pub fn list_errors(list_type: &ListType, array: &[Value], at: &Path<'_>) -> Vec<FieldError> {
+pub(crate) fn list_errors(list_type: &ListType, array: &[Value], at: &Path<'_>) -> Vec<FieldError> {
     match list_type {
         ListType::Atomic => Vec::new(),
         ListType::Set => collect(duplicates(array).map(|i| FieldError::duplicate(at.index(i), &array[i]))),

@@ -15,14 +15,15 @@ use std::{
     time::{Duration, Instant},
 };
 
+pub(crate) use self::formats::is_known_format;
 use self::{
     enumeration::Enumerations,
     ratchet::Old,
     result::{Fault, Outcome},
 };
 pub use self::{
-    formats::{has_format, is_format_of, is_known_format},
-    lists::{list_errors, validate_lists},
+    formats::{has_format, is_format_of},
+    lists::validate_lists,
     semantics::Semantics,
 };
 use super::{Object, Schema, Shape, Validation, types::TYPES};
@@ -54,7 +55,7 @@ pub fn validate_update(schema: &Schema, old: &Value, new: &Value, at: &Path<'_>)
 
 /// Like [`validate_update`], but also returns the time spent comparing old and new values, which happens only where
 /// validation fails.
-pub fn ratchet(schema: &Schema, old: &Value, new: &Value, at: &Path<'_>) -> (Vec<FieldError>, Duration) {
+pub(crate) fn ratchet(schema: &Schema, old: &Value, new: &Value, at: &Path<'_>) -> (Vec<FieldError>, Duration) {
     Semantics::Exact.ratchet(schema, old, new, at)
 }
 

@@ -199,7 +199,7 @@ async fn a_store_that_cannot_tell_what_it_delivered_is_asked_and_waited_for() {
     assert_eq!(cache.get(&format!("{PREFIX}a/y"), ReadAt::Latest).await.unwrap().map(|entry| entry.revision()), None);
     let (known, is_latest) = cache.peek(&key);
     assert_eq!((known.map(|entry| entry.revision()), is_latest), (Some(snapshot.revision()), false));
-    assert!(matches!(cache.read_prefix_without_fallback(PREFIX, 0).await, Err(CacheError::TooLarge { .. })));
+    assert!(matches!(cache.list_without_fallback(PREFIX, None, 0).await, Err(CacheError::TooLarge { .. })));
     assert_eq!(cache.skipped_fallbacks(), 1);
     let late = cache.read_prefix(ReadAt::Latest, PREFIX, 0).await.unwrap();
     assert_eq!((show(&late), late.revision()), ("a/x=2".to_owned(), held));

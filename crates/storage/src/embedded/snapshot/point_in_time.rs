@@ -46,15 +46,6 @@ pub fn roll_forward(snapshot: &Path, log: Log<'_>, out: &mut dyn Write) -> Resul
     write_current(state(&saved)?, newest, &all, out)
 }
 
-/// Like [`roll_forward`], for a time in the snapshot's history, in microseconds since 1970. Fails with
-/// [`Error::Compacted`] if the history begins later.
-///
-/// A time that the clock showed twice means the second.
-pub fn roll_back(snapshot: &Path, time: u64, out: &mut dyn Write) -> Result<Revision, Error> {
-    let last = write_times(snapshot)?.into_iter().rfind(|(_, written)| (1..=time).contains(written));
-    roll_back_to(snapshot, last.map_or(0, |(revision, _)| revision), out)
-}
-
 /// Returns the revisions in a snapshot's history, in order, with what the clock showed at each: microseconds since
 /// 1970, or 0 if that is unknown. The times are out of order if the clock was set back.
 pub fn write_times(snapshot: &Path) -> Result<Vec<(Revision, u64)>, Error> {
@@ -69,8 +60,9 @@ pub fn write_times(snapshot: &Path) -> Result<Vec<(Revision, u64)>, Error> {
     Ok(times)
 }
 
-/// Like [`roll_back`], for one of the revisions that [`write_times`] returns.
-pub fn roll_back_to(snapshot: &Path, last: Revision, out: &mut dyn Write) -> Result<Revision, Error> {
+/// Like [`roll_forward`], for one of the revisions that [`write_times`] returns. Fails with [`Error::Compacted`] if the
+/// history begins later.
+pub fn roll_back(snapshot: &Path, last: Revision, out: &mut dyn Write) -> Result<Revision, Error> {
     let saved = Saved::verified(snapshot)?;
     let state = state(&saved)?;
     let oldest = state.get(STATE_OLDEST).copied().unwrap_or(1);

@@ -43,7 +43,6 @@ pub fn verify(snapshot: &Path) -> Result<(), Error> {
 
 /// What [`salvage_snapshot`] found.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Salvaged {
     /// The snapshot's revision.
     pub revision: Revision,

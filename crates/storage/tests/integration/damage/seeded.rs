@@ -198,7 +198,7 @@ async fn any_damage_is_reported_and_repaired() {
             let case = format!("seed {seed}, case {n}, {}, {what}", ["killed", "closed"][n % 2]);
             lay_out(&files, &bad);
             let _ = fs::remove_dir_all(&new);
-            let report = match repair(&bad, &new, (dice.roll(2) == 0).then_some(&backup)) {
+            let report = match repair(&bad, &new, (dice.roll(2) == 0).then_some(&backup), &mut |_| {}) {
                 Err(Error::NewerFormat { .. }) if case.contains("FORMAT: flip") && case.contains(" and ") => continue,
                 report => report.unwrap_or_else(|error| panic!("{case}: {error}")),
             };
@@ -239,7 +239,7 @@ async fn repair_corrects_one_flipped_bit_of_a_record() {
         keys.iter().for_each(|key| files.get_mut(DATABASE).unwrap()[key - 29 + offset] ^= 1 << (offset % 8));
         lay_out(&files, &bad);
         let _ = fs::remove_dir_all(&new);
-        let report = repair(&bad, &new, None).unwrap();
+        let report = repair(&bad, &new, None, &mut |_| {}).unwrap();
         let store = open(&new).unwrap();
         let (found, is_reported) = (content(&store).await, !report.lost.is_empty());
         // In the first four bytes, the checksum fits another revision too. The repair must not guess.
@@ -270,15 +270,15 @@ async fn backup_and_journal_replace_a_lost_database() {
     let from_snapshot = EmbeddedOptions { from_snapshot: Some(snapshot), wall_clock, ..options() };
     Embedded::open(&backup, from_snapshot).unwrap().close().await;
     fs::remove_file(live.join(DATABASE)).unwrap();
-    let report = repair(&live, &new, Some(&backup)).unwrap();
+    let report = repair(&live, &new, Some(&backup), &mut |_| {}).unwrap();
     assert!(report.lost.is_empty() && report.unknown_after.is_none() && !report.damaged.is_empty(), "{report:?}");
     assert!(check_repair(&new, &report, &model, "no database").await == model.current);
-    assert!(repair(&live, &new, None).unwrap_err().to_string().contains("already holds a store"));
+    assert!(repair(&live, &new, None, &mut |_| {}).unwrap_err().to_string().contains("already holds a store"));
 
     let other = folder.path().join("other");
     let store = open(&other).unwrap();
     Model::default().write(&store, &mut Dice(2), 70).await;
     store.close().await;
-    let refused = repair(&live, &folder.path().join("mixed"), Some(&other)).unwrap_err();
+    let refused = repair(&live, &folder.path().join("mixed"), Some(&other), &mut |_| {}).unwrap_err();
     assert!(refused.to_string().contains("of another store"), "{refused}");
 }

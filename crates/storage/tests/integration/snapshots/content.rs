@@ -336,6 +336,6 @@ async fn repair_takes_a_backup_with_expired_keys() {
     store.snapshot(file.clone()).await.unwrap();
     store.close().await;
     open(&backup, Some(&file), Some(SystemTime::now() + 2 * HOUR)).close().await;
-    let report = repair(&data, &new, Some(&backup)).unwrap();
+    let report = repair(&data, &new, Some(&backup), &mut |_| {}).unwrap();
     assert!(report.lost.is_empty() && report.damaged.is_empty(), "{report:?}");
 }

@@ -51,7 +51,7 @@ fn is_string_format(format: &str) -> bool {
 }
 
 /// Returns whether a format is recognized. Upstream drops other formats before it validates or publishes a schema.
-pub fn is_known_format(format: &str) -> bool {
+pub(crate) fn is_known_format(format: &str) -> bool {
     matches!(format, "int32" | "int64" | "float" | "double") || is_string_format(format)
 }
 
