@@ -1,7 +1,7 @@
 //! Proxies requests to a remote server. Sends the user's identity in headers, streams bodies both ways, and passes
 //! upgrades through.
 
-use apimachinery::{codec::json, meta::status::Status};
+use apimachinery::{codec::json, go_text::escape_header_key, meta::status::Status};
 use async_trait::async_trait;
 use auth::User;
 use generic_server::{
@@ -175,22 +175,13 @@ pub(crate) fn identify(headers: &mut HeaderMap, user: &User, sends_uids: bool) -
         add(HeaderName::from_static("x-remote-group"), "X-Remote-Group", group)?;
     }
     for (key, values) in &user.extra {
-        let shown = format!("X-Remote-Extra-{}", escape(key));
+        let shown = format!("X-Remote-Extra-{}", escape_header_key(&key.to_ascii_lowercase()));
         let name: HeaderName = shown.parse().map_err(|_| format!("net/http: invalid header field name {shown:?}"))?;
         for value in values {
             add(name.clone(), &shown, value)?;
         }
     }
     Ok(())
-}
-
-/// Escapes a user extra key for use in a header by percent-encoding non-token characters.
-fn escape(key: &str) -> String {
-    let token = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || b"!#$&'*+-.^_`|~".contains(&b);
-    key.to_ascii_lowercase()
-        .bytes()
-        .map(|b| if token(b) { char::from(b).to_string() } else { format!("%{b:02X}") })
-        .collect()
 }
 
 #[cfg(test)]

@@ -2,6 +2,8 @@
 
 use std::fmt::Write;
 
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+
 use crate::Value;
 
 /// Returns the length that counts toward a limit in bytes. U+FFFD counts as the one byte that it replaces in a string
@@ -60,6 +62,31 @@ impl std::fmt::Display for Quoted<'_> {
 
 fn push_escape(out: &mut String, args: std::fmt::Arguments<'_>) {
     out.write_fmt(args).expect("writing to a String does not fail");
+}
+
+/// Escapes `&`, `<` and `>`, as upstream does in its errors. That suffices for the content of an HTML element.
+pub fn escape_html(text: &str) -> String {
+    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
+}
+
+/// Percent-encodes the key of a user's `extra` for the name of a header, as client-go does.
+pub fn escape_header_key(key: &str) -> String {
+    const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
+        .remove(b'!')
+        .remove(b'#')
+        .remove(b'$')
+        .remove(b'&')
+        .remove(b'\'')
+        .remove(b'*')
+        .remove(b'+')
+        .remove(b'-')
+        .remove(b'.')
+        .remove(b'^')
+        .remove(b'_')
+        .remove(b'`')
+        .remove(b'|')
+        .remove(b'~');
+    utf8_percent_encode(key, ESCAPED).to_string()
 }
 
 /// Returns whether Go's unicode.IsPrint accepts the character: letters, marks, numbers, punctuation, symbols, and no

@@ -2,7 +2,7 @@
 
 use apimachinery::{
     meta::{
-        go_text::quote,
+        go_text::{escape_html, quote},
         gvk::GroupResource,
         status::{Details, Quotes, Status},
     },
@@ -38,7 +38,7 @@ pub fn refusal_of(info: &RequestInfo, user: &User, reason: &str) -> Status {
     let because = if reason.is_empty() { String::new() } else { format!(": {reason}") };
     let user = quote(&user.name);
     if !info.is_resource {
-        let what = escape(&format!("User {user} cannot {} path {}", info.method, quote(&info.path)));
+        let what = escape_html(&format!("User {user} cannot {} path {}", info.method, quote(&info.path)));
         return Status::new(403, "Forbidden", format!("forbidden: {what}{because}"))
             .with_details(Details::default())
             .quoting(Quotes::Verdict);
@@ -55,13 +55,8 @@ pub fn refusal_of(info: &RequestInfo, user: &User, reason: &str) -> Status {
         format!(" in the namespace {}", quote(&info.namespace))
     };
     let (verb, what, group) = (info.verb_name(), quote(&what), quote(&info.group));
-    let why = escape(&format!("User {user} cannot {verb} resource {what} in API group {group}{place}"));
+    let why = escape_html(&format!("User {user} cannot {verb} resource {what} in API group {group}{place}"));
     Status::forbidden(&resource, &info.name, why + &because).quoting(Quotes::Verdict)
-}
-
-/// Escapes a string for HTML.
-pub fn escape(text: &str) -> String {
-    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
 }
 
 #[cfg(test)]

@@ -22,6 +22,6 @@ pub use authorizer::{
     Attributes, Authorizer, Decision, Mode, NonResourceRule, ResourceRule, SystemMasters, UserRules, Verdict, aggregate,
 };
 pub use cache::ExpiringCache;
-pub use forbidden::{authorize_info, decide, escape, refusal_of};
+pub use forbidden::{authorize_info, decide, refusal_of};
 pub use header::header_text;
 pub use user::{User, node_of_name, service_account_of_name};

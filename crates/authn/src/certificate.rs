@@ -10,6 +10,7 @@ use apimachinery::Str;
 use arc_swap::{ArcSwap, ArcSwapOption};
 use auth::{User, header_text};
 use aws_lc_rs::digest::{SHA256, digest};
+use data_encoding::HEXLOWER;
 use http::{HeaderMap, HeaderName};
 use rustls_pki_types::CertificateDer;
 use x509::{Certificate, Purpose, Roots, RootsError, X509Error};
@@ -151,7 +152,7 @@ impl ClientCertificates {
             [uid] => uid,
             several => return Err(CertificateError::SeveralUids(several.to_vec())),
         };
-        let print: String = digest(&SHA256, &chain[0]).as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
+        let print = HEXLOWER.encode(digest(&SHA256, &chain[0]).as_ref());
         let user = User {
             name: subject.common_name.as_str().into(),
             uid: uid.into(),

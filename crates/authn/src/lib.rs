@@ -20,7 +20,6 @@ mod cache;
 mod certificate;
 mod compat;
 pub mod config;
-mod csv;
 pub mod expressions;
 pub mod jwt;
 pub mod oidc;
@@ -34,6 +33,5 @@ pub use bearer_token::{
 };
 pub use cache::{CacheMetrics, CachedTokens, NoRandomNumbers};
 pub use certificate::{CertificateError, ClientCertificates, RequestHeader, RequestHeaderOptions};
-pub use csv::{CsvError, CsvFault};
 pub use refusal::Refusal;
 pub use token_file::{StaticTokens, TokenFileError};

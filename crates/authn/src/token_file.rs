@@ -8,23 +8,29 @@ use std::{
     },
 };
 
-use apimachinery::{Str, go_text::is_print};
+use apimachinery::{
+    Str,
+    codec::csv::{self, MisplacedQuote},
+    go_text::is_print,
+};
 use arc_swap::ArcSwap;
 use async_trait::async_trait;
 use auth::User;
 
-use super::{CsvError, TokenAuthenticator, TokenBasis, TokenError, TokenOwner, bearer_token::audiences_of, csv};
+use super::{TokenAuthenticator, TokenBasis, TokenError, TokenOwner, bearer_token::audiences_of};
 
-/// An error loading a token file. Displays upstream's message.
+/// An error loading a token file.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TokenFileError {
     /// The file is not valid CSV.
-    #[error("token file '{file}': {error}")]
+    #[error("token file '{file}': line {line}: {error}")]
     Csv {
         /// The file's name.
         file: String,
-        /// The error and its position.
-        error: CsvError,
+        /// The 1-based line.
+        line: usize,
+        /// What is wrong there.
+        error: MisplacedQuote,
     },
     /// A line has too few columns.
     #[error(
@@ -42,7 +48,8 @@ pub enum TokenFileError {
 
 /// Static bearer tokens. The file's columns are token, user name, uid, and optionally a quoted list of groups.
 ///
-/// Differs: upstream takes the first word of a comment or of a header row for a token.
+/// Differs: upstream takes the first word of a comment or of a header row for a token. It also lets a quoted column
+/// span lines, so that a missing quote gives one user the next one's groups.
 #[derive(Debug, Default)]
 pub struct StaticTokens {
     tokens: ArcSwap<HashMap<Str, Arc<Line>>>,
@@ -100,10 +107,11 @@ impl StaticTokens {
 
 fn read(file: &str, text: &str) -> Result<HashMap<Str, Arc<User>>, TokenFileError> {
     let mut tokens = HashMap::new();
-    let records = csv::records(text).map_err(|error| TokenFileError::Csv { file: file.to_owned(), error })?;
-    for csv::Record { line, fields } in records {
+    let lines: Vec<_> = text.lines().map(|line| if line.trim_start().starts_with('#') { "" } else { line }).collect();
+    for (line, fields) in (1..).zip(csv::records(&lines)) {
+        let fields = fields.map_err(|error| TokenFileError::Csv { file: file.to_owned(), line, error })?;
         // A spreadsheet may have quoted a comment.
-        if fields.first().is_some_and(|first| first.starts_with('#')) {
+        if fields.first().is_none_or(|first| first.starts_with('#')) {
             continue;
         }
         let warn = |cause: &str| tracing::warn!("{file}: line {line}: {cause}");
@@ -171,10 +179,7 @@ fn mistakes(fields: &[String]) -> impl Iterator<Item = &'static str> {
             "a comment must have a line of its own: # and what follows is part of a column",
         ),
         (values().any(|value| value.starts_with(['\'', '‘', '“'])), "only plain double quotes enclose a column"),
-        (
-            is_record && values().any(|value| !value.chars().all(is_print)),
-            "a column has a line break or an invisible character",
-        ),
+        (is_record && values().any(|value| !value.chars().all(is_print)), "a column has an invisible character"),
     ]
     .into_iter()
     .filter_map(|(applies, cause)| applies.then_some(cause))
@@ -221,10 +226,10 @@ mod tests {
         let columns = "token file 't.csv' must have at least 3 columns (token, user name, user uid), found";
         check("a,b", &format!("{columns} 2 on line 1"));
         check("a,b,c\n\nno record\n", &format!("{columns} 1 on line 3"));
-        check(
-            "a,b,c,\"d",
-            "token file 't.csv': parse error on line 1, column 9: extraneous or missing \" in quoted-field",
-        );
+        let quote = format!("token file 't.csv': line 3: {MisplacedQuote}");
+        for lines in ["t,ann,1,\"dev", "t,ann,1,\"dev\nu,bob,2,qa\"\n", "t,ann,1, \"dev,qa\"", "t,ann,1,\"dev\" # a"] {
+            check(&format!("# a, \"b\r\n\r\n{lines}"), &quote);
+        }
     }
 
     #[test]
@@ -255,7 +260,7 @@ mod tests {
 
     #[test]
     fn likely_mistakes_are_reported() {
-        let causes = |text: &str| mistakes(&csv::records(text).expect(text)[0].fields).collect::<Vec<_>>();
+        let causes = |text: &str| mistakes(&csv::records(&[text]).next().expect(text).expect(text)).collect::<Vec<_>>();
         for (text, expect) in [
             ("t,ann,1,dev # note", "a line of its own"),
             ("t;ann;1", "separated by commas"),
@@ -264,7 +269,6 @@ mod tests {
             ("t,ann,1,dev,qa", "after the fourth"),
             ("t,ann,1,'dev'", "double quotes"),
             ("t\u{200b},ann,1", "invisible"),
-            ("t,ann,1,\"dev\nu,bob,2,qa\"", "line break"),
         ] {
             assert!(matches!(causes(text)[..], [cause] if cause.contains(expect)), "{text}: {:?}", causes(text));
         }

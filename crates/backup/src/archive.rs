@@ -16,6 +16,7 @@ use std::{
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use aws_lc_rs::digest::{Context, SHA256};
 use configuration::record::{ENCRYPTION, Record};
+use data_encoding::HEXLOWER;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use storage::embedded::Snapshot;
@@ -157,8 +158,7 @@ impl Writer<'_> {
 
 /// Returns a line as sha256sum(1) prints it.
 fn sum_line(name: &str, sum: Context) -> String {
-    let digits: Vec<_> = sum.finish().as_ref().iter().map(|byte| format!("{byte:02x}")).collect();
-    format!("{}  {name}\n", digits.concat())
+    format!("{}  {name}\n", HEXLOWER.encode(sum.finish().as_ref()))
 }
 
 fn padding(size: u64) -> usize {

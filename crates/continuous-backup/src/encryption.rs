@@ -8,6 +8,7 @@ use std::{
 
 use age::{Decryptor, Encryptor, x25519};
 use anyhow::{Context as _, Result, anyhow, ensure};
+use apimachinery::codec::text;
 
 /// The bytes that are read of an identity file.
 const MAX_IDENTITY_FILE: u64 = 1 << 20;
@@ -74,9 +75,9 @@ impl Identities {
 }
 
 fn read_file(path: &Path, keys: &mut Vec<x25519::Identity>) -> Result<()> {
-    let mut text = String::new();
-    File::open(path)?.take(MAX_IDENTITY_FILE).read_to_string(&mut text)?;
-    for (number, line) in (1..).zip(text.lines().map(str::trim)) {
+    let mut content = Vec::new();
+    File::open(path)?.take(MAX_IDENTITY_FILE).read_to_end(&mut content)?;
+    for (number, line) in (1..).zip(text::decode(&content).0.lines().map(str::trim)) {
         if !line.is_empty() && !line.starts_with('#') {
             keys.push(line.parse().map_err(|_| anyhow!("line {number} is not a key of the form AGE-SECRET-KEY-1..."))?);
         }

@@ -4,6 +4,7 @@ use std::fmt;
 
 use anyhow::{Result, anyhow};
 use aws_lc_rs::digest::{Context, SHA256};
+use data_encoding::HEXLOWER;
 use storage::Revision;
 
 use crate::time::Time;
@@ -134,18 +135,15 @@ impl Hash {
         Hash(sum.finish().as_ref().try_into().expect("SHA-256 has 32 bytes"))
     }
 
+    /// Reads the start of a text, since a file's extension follows.
     fn parse(text: &str) -> Option<Self> {
-        let mut hash = Hash::default();
-        for (at, byte) in hash.0.iter_mut().enumerate() {
-            *byte = u8::from_str_radix(text.get(2 * at..2 * at + 2)?, 16).ok()?;
-        }
-        Some(hash)
+        HEXLOWER.decode(text.as_bytes().get(..64)?).ok()?.try_into().ok().map(Hash)
     }
 }
 
 impl fmt::Display for Hash {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+        HEXLOWER.encode_write(&self.0, f)
     }
 }
 

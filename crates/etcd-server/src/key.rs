@@ -3,6 +3,7 @@
 use std::{ops::Bound, sync::Arc};
 
 use bytes::Bytes;
+use data_encoding::HEXLOWER;
 
 /// A range of keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -72,11 +73,7 @@ const META: char = 'm';
 pub(crate) fn store_key(key: &[u8]) -> Arc<str> {
     match std::str::from_utf8(key) {
         Ok(text) if !key.contains(&0) => format!("{TEXT}{text}").into(),
-        _ => {
-            let digit = |nibble: u8| char::from_digit(nibble.into(), 16).expect("a nibble is one digit");
-            let digits = key.iter().flat_map(|byte| [digit(byte >> 4), digit(byte & 15)]);
-            std::iter::once(HEX).chain(digits).collect::<String>().into()
-        }
+        _ => format!("{HEX}{}", HEXLOWER.encode(key)).into(),
     }
 }
 
@@ -97,12 +94,7 @@ pub(crate) fn parse_store_key(name: &str) -> Option<StoreKey> {
     let rest = rest.as_str();
     match kind {
         TEXT => Some(StoreKey::Key(Bytes::copy_from_slice(rest.as_bytes()))),
-        HEX => {
-            let digit = |byte: &u8| (*byte as char).to_digit(16).map(|digit| digit as u8);
-            let pairs = rest.as_bytes().chunks(2);
-            let bytes = pairs.map(|pair| Some(digit(pair.first()?)? << 4 | digit(pair.get(1)?)?));
-            bytes.collect::<Option<Vec<u8>>>().map(|bytes| StoreKey::Key(bytes.into()))
-        }
+        HEX => HEXLOWER.decode(rest.as_bytes()).ok().map(|bytes| StoreKey::Key(bytes.into())),
         LEASE => rest.parse().ok().map(StoreKey::Lease),
         META => Some(StoreKey::Meta(rest.to_owned())),
         _ => None,

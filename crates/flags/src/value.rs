@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, net::IpAddr};
 
-use apimachinery::{go_text::quote, meta::GoDuration};
+use apimachinery::{codec::csv, go_text::quote, meta::GoDuration};
 
 use super::go::{parse_bool, parse_float, parse_int};
 
@@ -212,49 +212,7 @@ fn read_ip(text: &str) -> Result<IpAddr, String> {
 
 /// Parses one line of CSV, in which double quotes protect commas.
 fn read_list(text: &str) -> Result<Vec<String>, String> {
-    let mut list = Vec::new();
-    let mut rest = text;
-    if rest.is_empty() {
-        return Ok(list);
-    }
-    loop {
-        let field;
-        if let Some(quoted) = rest.strip_prefix('"') {
-            let (value, after) = read_quoted(quoted).ok_or("parse error: extraneous or missing \" in quoted-field")?;
-            list.push(value);
-            field = after;
-        } else {
-            let end = rest.find(',').unwrap_or(rest.len());
-            if rest[..end].contains('"') {
-                return Err("parse error: bare \" in non-quoted-field".to_owned());
-            }
-            list.push(rest[..end].to_owned());
-            field = &rest[end..];
-        }
-        match field.strip_prefix(',') {
-            Some(after) => rest = after,
-            None if field.is_empty() => return Ok(list),
-            None => return Err("parse error: extraneous or missing \" in quoted-field".to_owned()),
-        }
-    }
-}
-
-/// Returns a quoted field's content (`""` is a quote) and the remaining input.
-fn read_quoted(text: &str) -> Option<(String, &str)> {
-    let mut value = String::new();
-    let mut rest = text;
-    loop {
-        let end = rest.find('"')?;
-        value.push_str(&rest[..end]);
-        rest = &rest[end + 1..];
-        match rest.strip_prefix('"') {
-            Some(after) => {
-                value.push('"');
-                rest = after;
-            }
-            None => return Some((value, rest)),
-        }
-    }
+    csv::records(&[text]).next().expect("each line has a record").map_err(|error| error.to_string())
 }
 
 fn read_ports(text: &str) -> Result<PortRange, String> {

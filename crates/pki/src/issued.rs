@@ -3,6 +3,7 @@
 use std::{collections::HashSet, path::Path};
 
 use aws_lc_rs::digest::{SHA256, digest};
+use data_encoding::HEXLOWER;
 use serde::{Deserialize, Serialize};
 use x509::{Certificate, pem::Pem};
 
@@ -45,7 +46,7 @@ impl ClientCertificate {
         let hash = digest(&SHA256, parsed.tbs_certificate.as_ref());
         Some(ClientCertificate {
             id: format!("{:032x}", u128::from_be_bytes(*hash.as_ref().first_chunk()?)),
-            fingerprint: Some(digest(&SHA256, der).as_ref().iter().map(|byte| format!("{byte:02x}")).collect()),
+            fingerprint: Some(HEXLOWER.encode(digest(&SHA256, der).as_ref())),
             user: subject.common_name,
             groups: subject.organizations,
             not_before: parsed.validity().not_before.timestamp(),

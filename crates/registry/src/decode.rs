@@ -22,6 +22,7 @@ use bytes::Bytes;
 pub use cbor::type_of as cbor_type;
 pub(crate) use conforming::conform_applied;
 pub use conforming::{as_encoded, check_convertible, conform, conform_from, defaulted, refusal};
+use data_encoding::HEXLOWER;
 pub use type_meta::{TypeMetaError, no_text_in, type_text};
 
 #[allow(deprecated, reason = "released")]
@@ -470,7 +471,7 @@ pub(crate) fn excerpt(bytes: &[u8]) -> String {
     if bytes.starts_with(b"{") {
         return String::from_utf8_lossy(start).into_owned() + more;
     }
-    start.iter().map(|b| format!("{b:02x}")).collect::<String>() + more
+    HEXLOWER.encode(start) + more
 }
 
 /// Returns upstream's error message for a Go type that cannot be encoded or decoded as protobuf.

@@ -2,6 +2,7 @@
 
 use std::{fmt, sync::Arc};
 
+use data_encoding::HEXLOWER;
 use http::{HeaderMap, HeaderName, HeaderValue};
 
 /// The trace context propagation headers.
@@ -112,29 +113,17 @@ impl Context {
 }
 
 fn digits<const N: usize>(text: &str) -> Option<[u8; N]> {
-    let bytes = text.as_bytes();
-    if bytes.len() != 2 * N {
-        return None;
-    }
-    let digit = |byte: u8| match byte {
-        b'0'..=b'9' => Some(byte - b'0'),
-        b'a'..=b'f' => Some(byte - b'a' + 10),
-        _ => None,
-    };
     let mut found = [0; N];
-    for (i, byte) in found.iter_mut().enumerate() {
-        *byte = digit(bytes[2 * i])? << 4 | digit(bytes[2 * i + 1])?;
-    }
-    Some(found)
+    (text.len() == 2 * N && HEXLOWER.decode_mut(text.as_bytes(), &mut found).is_ok()).then_some(found)
 }
 
 impl fmt::Display for Context {
     /// Formats the context as a `traceparent`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("00-")?;
-        self.trace.iter().try_for_each(|byte| write!(f, "{byte:02x}"))?;
+        HEXLOWER.encode_write(&self.trace, f)?;
         f.write_str("-")?;
-        self.span.iter().try_for_each(|byte| write!(f, "{byte:02x}"))?;
+        HEXLOWER.encode_write(&self.span, f)?;
         write!(f, "-{:02x}", u8::from(self.sampled))
     }
 }

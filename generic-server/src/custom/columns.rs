@@ -99,32 +99,8 @@ fn age(text: &str, now: i64) -> String {
     }
     match Timestamp::parse(text, TimeForm::Seconds) {
         Ok(time) if time.seconds() == ZERO => "<unknown>".to_owned(),
-        Ok(time) => human_duration(now - time.seconds()),
+        Ok(time) => printer::human(now - time.seconds()),
         Err(_) => "<invalid>".to_owned(),
-    }
-}
-
-/// Formats seconds with two or three digits of precision, as kubectl prints ages.
-fn human_duration(seconds: i64) -> String {
-    const MINUTE: i64 = 60;
-    const HOUR: i64 = 60 * MINUTE;
-    const DAY: i64 = 24 * HOUR;
-    const YEAR: i64 = 365 * DAY;
-    let two = |big: i64, big_unit: &str, small: i64, small_unit: &str| {
-        if small == 0 { format!("{big}{big_unit}") } else { format!("{big}{big_unit}{small}{small_unit}") }
-    };
-    match seconds {
-        ..-1 => "<invalid>".to_owned(),
-        -1 => "0s".to_owned(),
-        s if s < 2 * MINUTE => format!("{s}s"),
-        s if s < 10 * MINUTE => two(s / MINUTE, "m", s % MINUTE, "s"),
-        s if s < 3 * HOUR => format!("{}m", s / MINUTE),
-        s if s < 8 * HOUR => two(s / HOUR, "h", s / MINUTE % 60, "m"),
-        s if s < 2 * DAY => format!("{}h", s / HOUR),
-        s if s < 8 * DAY => two(s / DAY, "d", s / HOUR % 24, "h"),
-        s if s < 2 * YEAR => format!("{}d", s / DAY),
-        s if s < 8 * YEAR => two(s / YEAR, "y", s / DAY % 365, "d"),
-        s => format!("{}y", s / YEAR),
     }
 }
 
@@ -136,7 +112,7 @@ mod tests {
 
     #[test]
     fn ages_have_two_parts_while_they_are_short() {
-        let check = |seconds, expect: &str| assert_eq!(human_duration(seconds), expect, "{seconds}");
+        let check = |seconds, expect: &str| assert_eq!(printer::human(seconds), expect, "{seconds}");
         check(0, "0s");
         check(119, "119s");
         check(120, "2m");

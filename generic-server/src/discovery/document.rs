@@ -5,6 +5,7 @@ use std::sync::OnceLock;
 use apimachinery::{Value, codec::json};
 use aws_lc_rs::digest;
 use bytes::Bytes;
+use data_encoding::HEXUPPER;
 
 /// A discovery document. Its JSON is encoded on first use.
 #[derive(Debug)]
@@ -36,12 +37,5 @@ impl Document {
 
 /// Formats a hash as an ETag.
 pub(super) fn etag(hash: &digest::Digest) -> String {
-    const DIGITS: &[u8; 16] = b"0123456789ABCDEF";
-    let mut etag = String::with_capacity(130);
-    etag.push('"');
-    for byte in hash.as_ref() {
-        etag.extend([byte >> 4, byte & 15].map(|digit| char::from(DIGITS[usize::from(digit)])));
-    }
-    etag.push('"');
-    etag
+    format!("\"{}\"", HEXUPPER.encode(hash.as_ref()))
 }

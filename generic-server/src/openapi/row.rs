@@ -13,6 +13,7 @@ use apimachinery::{
 };
 use aws_lc_rs::digest::{self, Digest};
 use bytes::Bytes;
+use data_encoding::HEXUPPER;
 use registry::{
     docs,
     resource::{Resource, SubresourceKind},
@@ -135,11 +136,5 @@ pub(crate) fn hash_with(parts: impl FnOnce(&mut digest::Context)) -> Str {
     context.update(facts.as_ref());
     context.update(&apimachinery::compatibility::release().to_be_bytes());
     parts(&mut context);
-    hex(context.finish().as_ref())
-}
-
-fn hex(bytes: &[u8]) -> Str {
-    const DIGITS: &[u8; 16] = b"0123456789ABCDEF";
-    let digit = |nibble: u8| char::from(DIGITS[usize::from(nibble)]);
-    bytes.iter().flat_map(|byte| [digit(byte >> 4), digit(byte & 15)]).collect::<String>().into()
+    HEXUPPER.encode(context.finish().as_ref()).into()
 }

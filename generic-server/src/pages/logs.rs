@@ -6,9 +6,10 @@ use std::{
     time::SystemTime,
 };
 
-use apimachinery::meta::status::Status;
+use apimachinery::{go_text::escape_html, meta::status::Status};
 use async_trait::async_trait;
 use http::{HeaderValue, Method, StatusCode, header};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use tokio::{
     fs::File,
     io::{AsyncReadExt as _, AsyncSeekExt as _},
@@ -117,14 +118,25 @@ async fn listed(folder: PathBuf) -> io::Result<Response> {
 
 /// Escapes a name for use as a link.
 fn link(name: &str) -> String {
-    let kept = |b: u8| b.is_ascii_alphanumeric() || b"-_.~/+$&,=@".contains(&b);
     // Escape colons so that the preceding part is not read as a scheme.
-    name.bytes().map(|b| if kept(b) { char::from(b).to_string() } else { format!("%{b:02X}") }).collect()
+    const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
+        .remove(b'-')
+        .remove(b'_')
+        .remove(b'.')
+        .remove(b'~')
+        .remove(b'/')
+        .remove(b'+')
+        .remove(b'$')
+        .remove(b'&')
+        .remove(b',')
+        .remove(b'=')
+        .remove(b'@');
+    utf8_percent_encode(name, ESCAPED).to_string()
 }
 
+/// Escapes a name as Go's file server does.
 fn escaped(text: &str) -> String {
-    let pairs = [("&", "&amp;"), ("<", "&lt;"), (">", "&gt;"), ("\"", "&#34;"), ("'", "&#39;")];
-    pairs.iter().fold(text.to_owned(), |text, (from, to)| text.replace(from, to))
+    escape_html(text).replace('"', "&#34;").replace('\'', "&#39;")
 }
 
 /// Serves a file, unless it is unmodified since the client last saw it.

@@ -9,7 +9,7 @@ use apimachinery::{
     Str, Value,
     codec::{Media, cbor, json, protobuf, yaml},
     meta::{
-        go_text::quote,
+        go_text::{escape_html, quote},
         go_url::GoUrl,
         status::{Status, reason},
     },
@@ -111,8 +111,7 @@ fn not_stored(request: &Request) -> Response {
     tracing::error!("failed to store audit event, rejecting the request; check the audit backend");
     let target = request.uri.path_and_query().map_or("/", |target| target.as_str());
     let text = format!("Internal Server Error: {}: failed to store audit event\n", quote(target));
-    let text = text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
-    let mut response = response::text(StatusCode::INTERNAL_SERVER_ERROR, text);
+    let mut response = response::text(StatusCode::INTERNAL_SERVER_ERROR, escape_html(&text));
     response.extensions_mut().insert(Unrecorded);
     response
 }

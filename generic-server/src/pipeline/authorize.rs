@@ -1,7 +1,7 @@
 //! Authorization filter.
 
-use apimachinery::meta::go_text::quote;
-use auth::{Attributes, Authorizer, Decision, escape, refusal_of};
+use apimachinery::meta::go_text::{escape_html, quote};
+use auth::{Attributes, Authorizer, Decision, refusal_of};
 use http::StatusCode;
 
 use super::{StepRecorder, Stop, deadline};
@@ -30,7 +30,7 @@ fn refusal(decision: &Decision, request: &Request) -> Stop {
     }
     tracing::error!(%error, "authorization error, request rejected; check the failing authorizer");
     let target = request.uri.path_and_query().map_or("/", |target| target.as_str());
-    let text = escape(&format!("Internal Server Error: {}: {error}\n", quote(target)));
+    let text = escape_html(&format!("Internal Server Error: {}: {error}\n", quote(target)));
     let mut response = response::text(StatusCode::INTERNAL_SERVER_ERROR, text);
     // Without the path, the requests that fail for one cause are counted together.
     response.extensions_mut().insert(SentError(format!("authorization error: {error}").into()));

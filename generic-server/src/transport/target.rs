@@ -1,6 +1,8 @@
 //! Percent-encodes request target bytes that Go's server accepts but hyper rejects, yielding an equivalent path and
 //! query. (HTTP/2 has no such hook, so such a path ends its stream.)
 
+use percent_encoding::percent_encode_byte;
+
 /// The part of the request line that the next byte belongs to.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Part {
@@ -41,7 +43,7 @@ impl FirstLine {
             match &mut escaped {
                 _ if self.is_strange(byte) => {
                     let escaped = escaped.get_or_insert_with(|| bytes[..i].to_vec());
-                    escaped.extend_from_slice(format!("%{byte:02X}").as_bytes());
+                    escaped.extend_from_slice(percent_encode_byte(byte).as_bytes());
                 }
                 Some(escaped) => escaped.push(byte),
                 None => {}

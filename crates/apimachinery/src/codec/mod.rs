@@ -1,6 +1,7 @@
 //! Codecs between bytes and values: JSON, YAML, Kubernetes protobuf, CBOR.
 
 pub mod cbor;
+pub mod csv;
 mod media;
 pub mod pem;
 pub mod protobuf;

@@ -1,6 +1,8 @@
 //! Text as editors save it: UTF-8 or UTF-16, with or without a byte order mark, with any line ends.
 
-use std::{borrow::Cow, fmt};
+use std::fmt;
+
+use encoding_rs::UTF_8;
 
 use crate::json;
 
@@ -22,32 +24,14 @@ impl fmt::Display for Warning {
 /// Decodes a text file to UTF-8 without a byte order mark, with `\n` ending its lines. Bytes that are not text become
 /// U+FFFD, with a warning.
 pub fn decode(bytes: &[u8]) -> (String, Option<Warning>) {
-    let (text, first_invalid) = match utf16(bytes) {
-        Some(Ok(text)) => (Cow::Owned(text), None),
-        Some(Err(text)) => (Cow::Owned(text), Some("UTF-16")),
-        None => (String::from_utf8_lossy(bytes), std::str::from_utf8(bytes).is_err().then_some("UTF-8")),
-    };
+    let (text, encoding, is_malformed) = UTF_8.decode(bytes);
+    // An editor may have added a second mark. If a lone CR ended no line, a comment would hide the lines after it.
     let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n");
-    let warning = first_invalid.map(|encoding| {
+    let warning = is_malformed.then(|| {
         let before = text.split(char::REPLACEMENT_CHARACTER).next().unwrap_or_default();
-        invalid(before.as_bytes(), encoding)
+        invalid(before.as_bytes(), encoding.name())
     });
     (text, warning)
-}
-
-/// Decodes UTF-16 that begins with a byte order mark, which is dropped; `None` for other input. The error is the text
-/// with U+FFFD for what is malformed.
-pub(crate) fn utf16(bytes: &[u8]) -> Option<Result<String, String>> {
-    let (unit, rest): (fn([u8; 2]) -> u16, _) = match bytes {
-        [0xff, 0xfe, rest @ ..] => (u16::from_le_bytes, rest),
-        [0xfe, 0xff, rest @ ..] => (u16::from_be_bytes, rest),
-        _ => return None,
-    };
-    let mut units: Vec<u16> = rest.chunks_exact(2).map(|pair| unit([pair[0], pair[1]])).collect();
-    if rest.len() % 2 == 1 {
-        units.push(0xd800); // half of a unit is as malformed as half of a pair
-    }
-    Some(String::from_utf16(&units).map_err(|_| String::from_utf16_lossy(&units)))
 }
 
 /// Returns a warning if decoding this JSON replaces characters with U+FFFD: bytes that are not UTF-8, or the escape of
@@ -84,7 +68,9 @@ mod tests {
         let units = || "\u{feff}é\r\n😀\r".encode_utf16();
         let little: Vec<u8> = units().flat_map(u16::to_le_bytes).collect();
         let big: Vec<u8> = units().flat_map(u16::to_be_bytes).collect();
-        for bytes in ["é\n😀\n".as_bytes(), "\u{feff}é\r😀\r\n".as_bytes(), &little, &big] {
+        for bytes in
+            ["é\n😀\n".as_bytes(), "\u{feff}é\r😀\r\n".as_bytes(), "\u{feff}\u{feff}é\n😀\n".as_bytes(), &little, &big]
+        {
             assert_eq!(decode(bytes), ("é\n😀\n".to_owned(), None), "{bytes:?}");
         }
     }

@@ -1,5 +1,7 @@
 //! Finds the name that a misspelled one was meant to be.
 
+use strsim::osa_distance;
+
 use crate::go_text::quote;
 
 /// The length beyond which a text is no mistyped name.
@@ -16,12 +18,12 @@ fn nearest_among<'a>(given: &str, known: &mut dyn Iterator<Item = &'a str>) -> O
     if given.len() > MAX_LENGTH {
         return None;
     }
-    let letters = |name: &str| name.to_lowercase().bytes().filter(u8::is_ascii_alphanumeric).collect::<Vec<_>>();
+    let letters = |name: &str| name.to_lowercase().chars().filter(char::is_ascii_alphanumeric).collect::<String>();
     let words: Vec<_> = given.split(['-', '_']).collect();
     let given = letters(given);
     let rank = |name: &'a str| {
         let known = letters(name);
-        let (edits, shorter) = (distance(&given, &known), given.len().min(known.len()));
+        let (edits, shorter) = (osa_distance(&given, &known), given.len().min(known.len()));
         let abbreviates = shorter >= 4 && edits <= 8 && given[..shorter] == known[..shorter];
         if edits <= (shorter / 4).clamp(usize::from(shorter > 2), 2) || abbreviates {
             return Some((0, edits, name));
@@ -35,21 +37,6 @@ fn nearest_among<'a>(given: &str, known: &mut dyn Iterator<Item = &'a str>) -> O
 /// Returns `; did you mean "NAME"?` for the [`nearest`] name, or nothing.
 pub fn suggestion<'a>(given: &str, known: impl IntoIterator<Item = &'a str>) -> String {
     nearest(given, known).map(|name| format!("; did you mean {}?", quote(name))).unwrap_or_default()
-}
-
-/// Counts the insertions, deletions, substitutions and swaps of neighbors that turn one text into the other.
-fn distance(a: &[u8], b: &[u8]) -> usize {
-    let mut rows: Vec<Vec<usize>> = vec![(0..=b.len()).collect()];
-    for (i, x) in a.iter().enumerate() {
-        let mut row = vec![i + 1];
-        for (j, y) in b.iter().enumerate() {
-            let edited = (rows[i][j] + usize::from(x != y)).min(rows[i][j + 1] + 1).min(row[j] + 1);
-            let swapped = i > 0 && j > 0 && *x == b[j - 1] && a[i - 1] == *y;
-            row.push(if swapped { edited.min(rows[i - 1][j - 1] + 1) } else { edited });
-        }
-        rows.push(row);
-    }
-    rows[a.len()][b.len()]
 }
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
 //! API timestamps: `Time` with second precision and `MicroTime` with microsecond precision, both RFC 3339 in UTC.
+//! The parser has Go's grammar and messages, and is on the path of every write.
 
 use std::{
     fmt,

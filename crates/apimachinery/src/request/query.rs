@@ -1,4 +1,4 @@
-//! The query of a request.
+//! The query of a request, read as Go's net/url reads it.
 
 use crate::Str;
 

@@ -1,4 +1,5 @@
 //! JSON Web Tokens in compact serialization (RFC 7519, RFC 7515) and their verification keys (RFC 7517, RFC 7518).
+//! What is refused, and with which message, must match Go's go-jose.
 
 mod algorithm;
 mod key;

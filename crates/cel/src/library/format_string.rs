@@ -3,6 +3,7 @@
 use std::{iter::Peekable, str::Chars};
 
 use apimachinery::meta::go_text::quote;
+use data_encoding::HEXLOWER;
 
 use super::conversions::plain_text;
 use crate::{
@@ -121,17 +122,13 @@ fn clause(verb: char, digits: usize, item: &Value) -> Result<String> {
         ('b', Value::Bool(b)) => Some(i32::from(*b).to_string()),
         ('b', _) => integer(item, |u| format!("{u:b}")),
         ('o', _) => integer(item, |u| format!("{u:o}")),
-        ('x' | 'X', Value::String(s)) => Some(hex(s.as_bytes())),
-        ('x' | 'X', Value::Bytes(b)) => Some(hex(b)),
+        ('x' | 'X', Value::String(s)) => Some(HEXLOWER.encode(s.as_bytes())),
+        ('x' | 'X', Value::Bytes(b)) => Some(HEXLOWER.encode(b)),
         ('x' | 'X', _) => integer(item, |u| format!("{u:x}")),
         _ => None,
     };
     let text = text.ok_or_else(|| wrong_type(verb, &item.type_name()))?;
     Ok(if verb == 'X' { text.to_uppercase() } else { text })
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|b| format!("{b:02x}")).collect()
 }
 
 fn integer(item: &Value, digits: fn(u64) -> String) -> Option<String> {

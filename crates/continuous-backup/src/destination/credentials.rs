@@ -3,7 +3,9 @@
 use std::{fs, path::PathBuf, sync::Arc};
 
 use anyhow::{Context as _, Result, bail};
+use apimachinery::codec::text;
 use async_trait::async_trait;
+use ini::{Ini, Properties};
 use object_store::{CredentialProvider, aws::AwsCredential};
 
 /// Returns an environment variable, unless it is empty.
@@ -41,17 +43,22 @@ fn from_file() -> Result<AwsCredential> {
     let default = || Some(PathBuf::from(variable("HOME")?).join(".aws/credentials"));
     let path = variable("AWS_SHARED_CREDENTIALS_FILE").map(PathBuf::from).or_else(default).context("none is set")?;
     let profile = variable("AWS_PROFILE").unwrap_or_else(|| "default".to_owned());
-    let read = || parse(&fs::read_to_string(&path)?, &profile);
+    let read = || parse(&text::decode(&fs::read(&path)?).0, &profile);
     read().with_context(|| path.display().to_string())
 }
 
 fn parse(text: &str, profile: &str) -> Result<AwsCredential> {
-    let heading = format!("[{profile}]");
+    // The parser would join the next line to an indented comment, and to a line that ends with a backslash.
+    let lines: String = text.lines().flat_map(|line| [line.trim(), " \n"]).collect();
+    let file = Ini::load_from_str_noescape(&lines)?;
+    let mut texts = file.iter().flat_map(|(name, pairs)| pairs.iter().flat_map(<[_; 2]>::from).chain(name));
+    if texts.any(|text| text.contains('\n')) {
+        bail!("a line has no =, or a quote or a bracket that is not closed");
+    }
     let value = |key: &str| {
-        let section = text.lines().map(str::trim).skip_while(|line| !line.starts_with(&heading)).skip(1);
-        let mut pairs = section.take_while(|line| !line.starts_with('[')).filter_map(|line| line.split_once('='));
-        let found = pairs.find(|(name, _)| name.trim().eq_ignore_ascii_case(key));
-        found.map(|(_, value)| value.trim().to_owned()).with_context(|| format!("{heading} has no {key}"))
+        let mut pairs = file.section(Some(profile)).into_iter().flat_map(Properties::iter);
+        let found = pairs.find(|(name, _)| name.eq_ignore_ascii_case(key));
+        found.map(|(_, value)| value.to_owned()).with_context(|| format!("[{profile}] has no {key}"))
     };
     checked(value("aws_access_key_id")?, value("aws_secret_access_key")?, value("aws_session_token").ok())
 }
@@ -75,5 +82,31 @@ mod tests {
         let AwsCredential { key_id, secret_key, token } = parse(text, "b").unwrap();
         assert_eq!((&*key_id, &*secret_key, token), ("two", "s=", None));
         assert_eq!(parse(text, "a").unwrap_err().to_string(), "[a] has no aws_secret_access_key");
+    }
+
+    #[test]
+    fn file_is_read_as_people_write_it() {
+        for (text, secret) in [
+            ("[a]\nID=\"k\"\nSECRET = 's/+'\nTOKEN=t", "s/+"),
+            ("  [a] # work\n  ; old\n\tID = k # new\n  # a note\n  TOKEN = t\n\nSECRET=#s;\n", "#s;"),
+            ("[a]\nID=k\nSECRET=\\n\\\nTOKEN=t\n", "\\n\\"),
+            ("[b]\nTOKEN=u\ns3 =\n  x = y\n[a]\nAWS_ACCESS_KEY_ID=k\nSECRET=s\nTOKEN=t\nID=l\n[a]\nID=m\n", "s"),
+        ] {
+            let AwsCredential { key_id, secret_key, token } = parse(&with_names(text), "a").expect(text);
+            assert_eq!((&*key_id, &*secret_key, token.as_deref()), ("k", secret, Some("t")), "{text}");
+        }
+    }
+
+    #[test]
+    fn no_line_hides_the_next() {
+        for line in ["a note", "region = \"x", "[b"] {
+            let text = with_names(&format!("[a]\nID=k\nSECRET=s\n{line}\nTOKEN=\"t\"\n[c]\n"));
+            assert!(parse(&text, "a").is_err(), "{line}");
+        }
+    }
+
+    fn with_names(text: &str) -> String {
+        let text = text.replace("\nID", "\naws_access_key_id").replace("\tID", "\taws_access_key_id");
+        text.replace("SECRET", "aws_secret_access_key").replace("TOKEN", "aws_session_token")
     }
 }

@@ -9,6 +9,7 @@ use apimachinery::{
     object,
 };
 use aws_lc_rs::digest::{SHA256, digest};
+use data_encoding::HEXLOWER;
 use prometheus::{HistogramOpts, HistogramVec, IntCounterVec, Opts, Registry, exponential_buckets};
 use registry::Lister;
 use storage::cache::{CacheEntry, Object, ReadAt};
@@ -159,7 +160,7 @@ async fn create(client: &Client, bundles: &str, of: (&str, &str), authority: Str
 /// Returns the name of the bundle with this content.
 fn name(bundle: &str) -> String {
     let hash = digest(&SHA256, bundle.as_bytes());
-    let hash: String = hash.as_ref()[..12].iter().map(|byte| format!("{byte:02x}")).collect();
+    let hash = HEXLOWER.encode(&hash.as_ref()[..12]);
     format!("{}:{hash}", SIGNER.replace('/', ":"))
 }
 

@@ -2,7 +2,10 @@
 
 use std::path::PathBuf;
 
-use apimachinery::{Map, Value, meta::go_text::quote};
+use apimachinery::{
+    Map, Value,
+    meta::go_text::{escape_header_key, quote},
+};
 
 use super::{Credentials, KubeconfigFault, Part, Settings};
 use crate::exec_plugin::ExecConfig;
@@ -60,7 +63,7 @@ impl Part<'_> {
         if let Some(value) = self.member(&key("as-user-extra")) {
             let extra = Part { value, name: "as-user-extra", ..*self };
             for key in value.as_object().into_iter().flat_map(Map::keys) {
-                let name: String = key.bytes().map(header_byte).collect();
+                let name = escape_header_key(key);
                 details.extend(extra.texts(key).into_iter().map(|value| (format!("Impersonate-Extra-{name}"), value)));
             }
         }
@@ -109,10 +112,4 @@ impl Part<'_> {
     fn texts(&self, key: &str) -> Vec<String> {
         self.list(key).iter().filter_map(Value::as_str).map(str::to_owned).collect()
     }
-}
-
-/// Encodes one byte of a header name, escaping it if it is not allowed.
-fn header_byte(byte: u8) -> String {
-    let plain = byte.is_ascii_alphanumeric() || b"!#$&'*+-.^_`|~".contains(&byte);
-    if plain { char::from(byte).to_string() } else { format!("%{byte:02X}") }
 }

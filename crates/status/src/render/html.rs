@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 
+use apimachinery::go_text::escape_html;
 use generic_server::metrics::RefusedRequests;
 
 use super::{
@@ -40,7 +41,7 @@ pub fn to_html(report: &Report) -> String {
 
 /// Escapes the content of an element. No text of a report goes into an attribute.
 fn text(raw: &str) -> String {
-    generic_server::logging::escaped(raw).replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
+    escape_html(&generic_server::logging::escaped(raw))
 }
 
 fn problem(problem @ Problem { kind, message, next_step, .. }: &Problem) -> String {

@@ -1,4 +1,5 @@
-//! Server-side WebSockets (RFC 6455), without extensions.
+//! Server-side WebSockets (RFC 6455), without extensions. Libraries hold a whole message in memory; this streams it in
+//! pieces.
 
 mod close;
 mod handshake;

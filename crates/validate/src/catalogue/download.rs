@@ -15,6 +15,7 @@ use apimachinery::{
 use aws_lc_rs::digest::{SHA256, digest};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use bytes::Bytes;
+use data_encoding::HEXLOWER;
 use http::{
     Request, Uri,
     header::{AUTHORIZATION, LOCATION, USER_AGENT},
@@ -136,7 +137,7 @@ pub(super) fn is_same_server(one: &str, other: &str) -> bool {
 }
 
 pub(crate) fn sha256(text: &str) -> String {
-    digest(&SHA256, text.as_bytes()).as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
+    HEXLOWER.encode(digest(&SHA256, text.as_bytes()).as_ref())
 }
 
 /// Writes an entry so that a concurrent run sees all of it or nothing.

@@ -3,6 +3,7 @@
 use std::io::{self, Write};
 
 use annotate_snippets::Renderer;
+use apimachinery::go_text::escape_html;
 
 use super::{Report, headline, object_name, place, text, verdict_name, visible};
 use crate::{
@@ -74,13 +75,5 @@ fn write_case(report: &Report<'_>, outcome: &Outcome, findings: &[Located<'_>], 
 
 /// Escapes a line for an attribute or for character data. XML has no way to write most control characters.
 pub(super) fn escaped(text: &str) -> String {
-    let replacements = [
-        ('&', "&amp;"),
-        ('<', "&lt;"),
-        ('>', "&gt;"),
-        ('"', "&quot;"),
-        ('\u{fffe}', "\\ufffe"),
-        ('\u{ffff}', "\\uffff"),
-    ];
-    replacements.iter().fold(visible(text), |text, (from, to)| text.replace(*from, to))
+    escape_html(&visible(text)).replace('"', "&quot;").replace('\u{fffe}', "\\ufffe").replace('\u{ffff}', "\\uffff")
 }

@@ -113,6 +113,7 @@ impl<'a> Copier<'a> {
         if name != SCHEMA || content.trim_ascii().is_empty() {
             return Ok(self.for_probe(name, content));
         }
+        // As in Helm, which reads no UTF-16 here.
         let schema = json::decode(content.strip_prefix("\u{feff}".as_bytes()).unwrap_or(content));
         let schema = schema.map_err(|error| io::Error::other(format!("the schema is not JSON: {error}")))?;
         if !refers_elsewhere(&schema) {

@@ -9,6 +9,7 @@ use apimachinery::{
     object,
 };
 use aws_lc_rs::digest::{SHA256, digest};
+use data_encoding::BASE32_NOPAD;
 use generic_server::tasks::{Task, TaskResult};
 use registry::{Registry, options::DeleteOptions};
 use storage::cache::Object;
@@ -104,10 +105,7 @@ pub fn server_name(host: &str) -> String {
 
 /// Encodes as lowercase, unpadded base32 (RFC 4648).
 pub(super) fn base32(bytes: &[u8]) -> String {
-    const ALPHABET: &[u8; 32] = b"abcdefghijklmnopqrstuvwxyz234567";
-    let bit = |at: usize| bytes.get(at / 8).map_or(0, |byte| usize::from(byte >> (7 - at % 8) & 1));
-    let digits = (0..(bytes.len() * 8).div_ceil(5)).map(|i| (0..5).fold(0, |n, k| n << 1 | bit(i * 5 + k)));
-    digits.map(|digit| char::from(ALPHABET[digit])).collect()
+    BASE32_NOPAD.encode(bytes).to_ascii_lowercase()
 }
 
 impl Lease {

@@ -2,6 +2,8 @@
 
 use std::fmt::Write as _;
 
+use data_encoding::HEXLOWER;
+
 use super::{any::Reader, head::*, scalar};
 
 /// Formats a well-formed document in diagnostic notation. UTF-8 byte strings appear as single-quoted text. Nesting
@@ -81,9 +83,7 @@ fn string(bytes: &[u8], major: u8, out: &mut String) {
         Ok(text) if !text.is_empty() => quoted(text, '\'', out),
         _ => {
             out.push_str("h'");
-            for byte in bytes {
-                _ = write!(out, "{byte:02x}");
-            }
+            HEXLOWER.encode_append(bytes, out);
             out.push('\'');
         }
     }

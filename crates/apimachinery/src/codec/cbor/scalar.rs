@@ -1,11 +1,10 @@
 //! Decodes numbers and strings.
 
-use std::fmt::Write as _;
-
 use base64::{
     Engine as _,
     engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD},
 };
+use data_encoding::HEXLOWER;
 
 use super::{error::CborError, head::*};
 use crate::{Str, json};
@@ -35,15 +34,10 @@ pub(super) fn text(bytes: &[u8], later: Option<u64>) -> Str {
     match later {
         Some(TAG_BASE64URL) => URL_SAFE_NO_PAD.encode(bytes).into(),
         Some(TAG_BASE64) => STANDARD.encode(bytes).into(),
-        Some(_) => bytes.iter().fold(String::with_capacity(2 * bytes.len()), hexadecimal).into(),
+        Some(_) => HEXLOWER.encode(bytes).into(),
         None => match std::str::from_utf8(bytes) {
             Ok(text) => text.into(),
             Err(_) => json::mend_utf8(bytes).into(),
         },
     }
-}
-
-fn hexadecimal(mut text: String, byte: &u8) -> String {
-    write!(text, "{byte:02x}").expect("writing to a String does not fail");
-    text
 }

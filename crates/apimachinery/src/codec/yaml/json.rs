@@ -5,13 +5,16 @@
 
 use std::collections::HashSet;
 
+use encoding_rs::UTF_8;
+
 use super::resolve::Scalar;
 use crate::{Str, Value, go_text::quote, json};
 
 /// Decodes a JSON object, and returns whether it has duplicate keys. Returns `None` for any other text.
 pub(super) fn decode(bytes: &[u8]) -> Option<(Value, bool)> {
-    let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
-    if !bytes.trim_ascii_start().starts_with(b"{") || std::str::from_utf8(bytes).is_err() {
+    let (text, is_malformed) = UTF_8.decode_with_bom_removal(bytes);
+    let bytes = text.as_bytes();
+    if is_malformed || !bytes.trim_ascii_start().starts_with(b"{") {
         return None;
     }
     let (value, duplicates) = json::decode_strict(bytes).ok()?;

@@ -2,10 +2,10 @@
 
 use std::{borrow::Cow, ops::Range};
 
+use encoding_rs::UTF_8;
 use granit_parser::{Event, StructureStyle};
 
 use super::{YamlError, input::parser};
-use crate::codec::text;
 
 /// The line and paragraph separators. They end a line, but stay in a scalar as they are.
 pub(super) const SEPARATORS: [char; 2] = ['\u{2028}', '\u{2029}'];
@@ -22,14 +22,17 @@ pub(super) struct Source<'a> {
 impl<'a> Source<'a> {
     /// Reads UTF-8, or UTF-16 after a byte order mark, if all its characters are allowed in YAML.
     pub(super) fn read(bytes: &'a [u8]) -> Result<Self, YamlError> {
-        let text = match text::utf16(bytes) {
-            Some(text) => Cow::Owned(text.map_err(|_| YamlError::new("incomplete UTF-16 character"))?),
-            None => Cow::Borrowed(std::str::from_utf8(bytes).map_err(|e| match bytes[e.valid_up_to()] {
-                0x80..0xc0 | 0xf8.. => YamlError::new("invalid leading UTF-8 octet"),
-                _ if e.error_len().is_none() => YamlError::new("incomplete UTF-8 octet sequence"),
-                _ => YamlError::new("invalid trailing UTF-8 octet"),
-            })?),
-        };
+        let (text, encoding, is_malformed) = UTF_8.decode(bytes);
+        if is_malformed {
+            return Err(YamlError::new(match std::str::from_utf8(bytes) {
+                Err(error) if encoding == UTF_8 => match bytes[error.valid_up_to()] {
+                    0x80..0xc0 | 0xf8.. => "invalid leading UTF-8 octet",
+                    _ if error.error_len().is_none() => "incomplete UTF-8 octet sequence",
+                    _ => "invalid trailing UTF-8 octet",
+                },
+                _ => "incomplete UTF-16 character",
+            }));
+        }
         let refused = |c: char| match c {
             '\t' | '\n' | '\r' | ' '..='~' | NEXT_LINE | '\u{feff}' => false,
             c => c < '\u{a0}' || matches!(c, '\u{fffe}' | '\u{ffff}'),

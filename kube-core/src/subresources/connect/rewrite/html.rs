@@ -1,4 +1,5 @@
-//! A streaming HTML rewriter: re-emits start tags with rewritten URLs and passes everything else through.
+//! A streaming HTML rewriter: re-emits start tags with rewritten URLs and passes everything else through. Its
+//! output must match that of upstream's proxy.
 
 use super::tag::Tag;
 

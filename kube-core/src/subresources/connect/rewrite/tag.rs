@@ -141,6 +141,7 @@ fn entity(rest: &[u8]) -> Option<(Vec<u8>, usize)> {
     (digits[length] == b';').then(|| (character.to_string().into_bytes(), before + length + 1))
 }
 
+/// Escapes a byte of an attribute as Go's x/net/html does. The page may be in any encoding.
 fn escape(byte: u8, out: &mut Vec<u8>) {
     match byte {
         b'&' => out.extend_from_slice(b"&amp;"),
