@@ -68,6 +68,12 @@ pub(super) fn sections(content: &[u8]) -> Vec<Section> {
         }
     }
     sections.extend(open.map(truncated));
+    // A block in another encoding than the file's looks like commentary. Without its zero bytes, UTF-16 is ASCII.
+    let narrowed: String = content.iter().filter(|byte| **byte != 0).map(|byte| char::from(*byte)).collect();
+    if !sections.is_empty() && narrowed.matches(BEGIN).count() > text.matches(BEGIN).count() {
+        let line = 1 + text.lines().take_while(|line| line.is_ascii() && !line.contains('\0')).count();
+        sections.push(Section::damaged(line, "files in different encodings were joined; save each as UTF-8 first"));
+    }
     sections
 }
 

@@ -38,6 +38,19 @@ fn bundles_are_read_as_saved() {
 }
 
 #[test]
+fn block_in_another_encoding_is_reported() {
+    let one = p256().0;
+    let utf16 = |bytes: fn(u16) -> [u8; 2]| format!("\u{feff}{one}").encode_utf16().flat_map(bytes).collect();
+    let (plain, little, big): (_, Vec<u8>, _) = (one.as_bytes(), utf16(u16::to_le_bytes), utf16(u16::to_be_bytes));
+    for parts in [[plain, &little], [plain, &little[2..]], [&little, plain], [&little, &big]] {
+        let mut pem = Pem::parse(&parts.concat());
+        assert_eq!(pem.authorities(Bundle::Clients).map(|found| found.len()), Ok(1));
+        let cause = "files in different encodings were joined; save each as UTF-8 first";
+        assert_eq!(skipped(&pem), [format!("{}: {cause}", one.lines().count() + 1)]);
+    }
+}
+
+#[test]
 fn skipped_blocks_have_line_and_cause() {
     let ((good, key), bad) = (p256(), p256().0);
     let prefixed = |prefix: &str| bad.lines().map(|line| format!("{prefix}{line}\n")).collect::<String>();
