@@ -10,7 +10,7 @@ use registry::fields::{flag, items, text};
 
 use super::{
     argo,
-    glob::{IN_NAME, IN_PATH, glob},
+    glob::{Star, glob},
     tree::Tree,
     unit::Unrendered,
 };
@@ -140,7 +140,7 @@ fn generate(tree: &Tree, generator: &Value) -> Result<Vec<Parameters>, String> {
 fn of_git(tree: &Tree, options: &Value) -> Result<Vec<Parameters>, String> {
     let (prefix, is_own) = (text(options, &["pathParamPrefix"]), tree.is_own(text(options, &["repoURL"])));
     // In a pattern for files, `*` also matches slashes.
-    let select = |field: &str, star: &str, paths: BTreeSet<&Path>| {
+    let select = |field: &str, star: Star, paths: BTreeSet<&Path>| {
         let rules = items(options, &[field]).iter().filter_map(|rule| {
             let (pattern, excludes) = (text(rule, &["path"]), flag(rule, &["exclude"]));
             Some((glob(pattern, star).filter(|_| is_own || excludes || !pattern.starts_with('*'))?, excludes))
@@ -153,8 +153,8 @@ fn of_git(tree: &Tree, options: &Value) -> Result<Vec<Parameters>, String> {
     };
     let directories = tree.files().iter().flat_map(|file| file.ancestors().skip(1)).collect();
     let mut all: Vec<_> =
-        select("directories", IN_NAME, directories).iter().map(|path| of_path(prefix, path, "")).collect();
-    for file in select("files", IN_PATH, tree.files().iter().map(|file| file.as_path()).collect()) {
+        select("directories", Star::InName, directories).iter().map(|path| of_path(prefix, path, "")).collect();
+    for file in select("files", Star::InPath, tree.files().iter().map(|file| file.as_path()).collect()) {
         let content = kustomization::read(&tree.boundary, &tree.root.join(&file))
             .map_err(|_| format!("{file} is not YAML or JSON"))?;
         let (directory, name) = file.rsplit_once('/').unwrap_or((".", &file));

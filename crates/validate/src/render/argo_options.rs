@@ -11,7 +11,7 @@ use registry::fields::{flag, items, text};
 use super::{
     application_set::MAX_FILLED,
     argo::is_this_tree,
-    glob::{IN_NAME, IN_PATH, glob},
+    glob::{Star, glob},
     kustomize::cleaned,
     tree::Tree,
     unit::{Method, Release, Unit, Unrendered, has_no_objects, picked, relative},
@@ -218,7 +218,7 @@ impl Source<'_> {
     /// Returns the unit of a plain directory.
     pub(super) fn files(&self, tree: &mut Tree, reader: &mut Reader) -> Result<Unit, InputError> {
         let options = self.options("directory");
-        let [included, excluded] = ["include", "exclude"].map(|field| glob(text(options, &[field]), IN_PATH));
+        let [included, excluded] = ["include", "exclude"].map(|field| glob(text(options, &[field]), Star::InPath));
         let (mut files, mut flaws) = (Vec::new(), Vec::new());
         for file in tree.scan(self.directory, &|_| flag(options, &["recurse"])) {
             let name = relative(self.directory, &file);
@@ -268,7 +268,7 @@ fn missing(written: &str, is_certain: bool) -> Unrendered {
 /// Returns the files that match a path with wildcards.
 fn matches(tree: &Tree, pattern: &Path) -> Vec<PathBuf> {
     let Some(start) = pattern.ancestors().find(|parent| parent.is_dir()) else { return Vec::new() };
-    let Some(glob) = glob(&relative(start, pattern), IN_NAME) else { return Vec::new() };
+    let Some(glob) = glob(&relative(start, pattern), Star::InName) else { return Vec::new() };
     tree.scan(start, &|_| true).into_iter().filter(|file| glob.is_match(&relative(start, file))).collect()
 }
 

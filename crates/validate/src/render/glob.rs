@@ -1,42 +1,51 @@
 //! The patterns by which Flux and Argo CD select files.
 
-use regex_automata::meta::Regex;
+use globset::{GlobBuilder, GlobSet};
 
-/// What `*` stands for if it stays within one name.
-pub(super) const IN_NAME: &str = "[^/]*";
-/// What it stands for if it also matches slashes.
-pub(super) const IN_PATH: &str = ".*";
+/// What `*` and `?` may match.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Star {
+    /// Anything but a slash. `**` stands for any number of directories.
+    InName,
+    /// Slashes too. `**` is then no different from `*`.
+    InPath,
+}
 
-/// Compiles a pattern in which `*` stands for `star`. Returns `None` if it is empty or malformed.
-pub(super) fn glob(pattern: &str, star: &str) -> Option<Regex> {
+/// Compiles a pattern. Returns `None` if it is empty or malformed.
+pub(super) fn glob(pattern: &str, star: Star) -> Option<GlobSet> {
     if pattern.is_empty() {
         return None;
     }
-    let literal = |character: char| format!("\\x{{{:x}}}", u32::from(character));
-    let (mut rest, mut expression, mut braces) = (pattern.chars(), String::new(), 0);
-    while let Some(character) = rest.next() {
-        match character {
-            '*' if star == IN_NAME && rest.as_str().starts_with("*/") => {
-                rest.nth(1);
-                expression += "(?:.*/)?";
-            }
-            '*' if rest.as_str() == "*" => expression += IN_PATH,
-            '*' => expression += star,
-            '?' => expression += star.trim_end_matches('*'),
-            '{' => {
-                braces += 1;
-                expression += "(?:";
-            }
-            ',' if braces > 0 => expression.push('|'),
-            '}' if braces > 0 => {
-                braces -= 1;
-                expression.push(')');
-            }
-            '!' | '^' if expression.ends_with('[') => expression.push('^'),
-            '[' | '-' | ']' => expression.push(character),
-            '\\' => expression += &literal(rest.next()?),
-            _ => expression += &literal(character),
-        }
+    let mut pattern = pattern.to_owned();
+    while star == Star::InPath && pattern.contains("**") {
+        pattern = pattern.replace("**", "*");
     }
-    Regex::new(&format!("^(?:{expression})$")).ok()
+    let glob =
+        GlobBuilder::new(&pattern).literal_separator(star == Star::InName).empty_alternates(true).build().ok()?;
+    // A single glob's matcher would panic at a pattern that is too large.
+    GlobSet::new([glob]).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Star::*, *};
+
+    #[test]
+    fn stars_cross_slashes_only_where_they_may() {
+        for (pattern, star, matched, other) in [
+            ("apps/*", InName, "apps/é", "apps/a/b"),
+            ("apps/**", InName, "apps/a/b", "apps"),
+            ("**/a.{yml,yaml}", InName, "a.yml", "ba.yml"),
+            ("**/a{,/**/*}", InName, "x/a/b/c", "x/ab"),
+            ("**/a{,/**/*}", InName, "a", "b"),
+            ("[!a-c]?\\*", InName, "dx*", "ax*"),
+            ("*.yaml", InPath, "a/b.yaml", "a.yml"),
+            ("apps/**/c.json", InPath, "apps/a/b/c.json", "apps/c.json"),
+            ("{a/*,b.yaml}", InPath, "a/b/c", "c/b.yaml"),
+        ] {
+            let glob = glob(pattern, star).expect(pattern);
+            assert!(glob.is_match(matched) && !glob.is_match(other), "{pattern}");
+        }
+        assert!(["", "[a", "{a", "a\\"].iter().all(|pattern| glob(pattern, InName).is_none()));
+    }
 }

@@ -4,10 +4,10 @@
 
 use std::path::{Path, PathBuf};
 
-use regex_automata::meta::Regex;
+use globset::GlobSet;
 
 use super::{
-    glob::{IN_NAME, glob},
+    glob::{Star, glob},
     tree::Tree,
 };
 use crate::kustomization::read_text;
@@ -23,7 +23,7 @@ pub(super) struct SourceIgnore(Vec<Pattern>);
 struct Pattern {
     directory: PathBuf,
     /// Matches the way from there to a file.
-    glob: Regex,
+    glob: GlobSet,
     excludes: bool,
 }
 
@@ -36,18 +36,22 @@ impl SourceIgnore {
         files.sort_by_key(|file| file.components().count());
         let mut all = Vec::new();
         for file in files {
-            all.extend(patterns(&file.with_file_name(""), &read_text(&file).unwrap_or_default().replace('{', "\\{")));
+            all.extend(patterns(&file.with_file_name(""), &literal_braces(&read_text(&file).unwrap_or_default())));
         }
-        all.extend(patterns(&tree.root, &ignore.replace('{', "\\{")));
+        all.extend(patterns(&tree.root, &literal_braces(ignore)));
         SourceIgnore(if all.is_empty() { patterns(&tree.root, DEFAULTS) } else { all })
     }
 
     pub(super) fn excludes(&self, file: &Path) -> bool {
-        let matches = |pattern: &&Pattern| {
-            file.strip_prefix(&pattern.directory).is_ok_and(|way| pattern.glob.is_match(&*way.to_string_lossy()))
-        };
+        let matches =
+            |pattern: &&Pattern| file.strip_prefix(&pattern.directory).is_ok_and(|way| pattern.glob.is_match(way));
         self.0.iter().rfind(matches).is_some_and(|pattern| pattern.excludes)
     }
+}
+
+/// Git's patterns have no alternatives.
+fn literal_braces(text: &str) -> String {
+    text.replace('{', "\\{").replace('}', "\\}")
 }
 
 fn patterns(directory: &Path, text: &str) -> Vec<Pattern> {
@@ -55,7 +59,7 @@ fn patterns(directory: &Path, text: &str) -> Vec<Pattern> {
         let path = line.strip_prefix('!').unwrap_or(line);
         let above = if path.trim_end_matches('/').contains('/') { "" } else { "**/" };
         let below = if path.ends_with('/') { "/**/*" } else { "{,/**/*}" };
-        let glob = glob(&format!("{above}{}{below}", path.trim_matches('/')), IN_NAME)?;
+        let glob = glob(&format!("{above}{}{below}", path.trim_matches('/')), Star::InName)?;
         Some(Pattern { directory: directory.to_owned(), glob, excludes: path == line })
     };
     text.lines()

@@ -10,7 +10,7 @@ use apimachinery::{Value, fields::text, meta::Meta};
 use super::{
     Walk,
     argo::is_application,
-    glob::{IN_PATH, glob},
+    glob::{Star, glob},
     is_deployer, is_kustomization,
     tree::{Tree, below},
     unit::{Unit, Unrendered, relative},
@@ -156,7 +156,8 @@ impl Walk<'_> {
             if !seen.insert(pattern) {
                 continue;
             }
-            let Some((exact, within)) = glob(pattern, IN_PATH).zip(glob(&format!("{pattern}/*"), IN_PATH)) else {
+            let Some((exact, within)) = glob(pattern, Star::InPath).zip(glob(&format!("{pattern}/*"), Star::InPath))
+            else {
                 continue;
             };
             for ((entry, path), standing) in self.entries.iter().zip(&paths).zip(&mut *standings) {
