@@ -57,5 +57,5 @@ pub(crate) fn idle_lister(view: Definition<'_>, backing: &Backing) -> Option<Arc
     let stored = rows.iter().find(|row| row.is_storage_version());
     let stored = stored.filter(|row| has_names(view) && !BUILT_IN_PATHS.contains(&row.storage_path.as_str()));
     // This lister parses every object in full.
-    stored.map(|row| Lister::custom(row.clone(), &rows, u64::MAX, backing))
+    stored.map(|row| Lister::custom(row.clone(), &rows, backing))
 }

@@ -25,8 +25,6 @@ pub use conforming::{as_encoded, check_convertible, conform, conform_from, defau
 use data_encoding::HEXLOWER;
 pub use type_meta::{TypeMetaError, no_text_in, type_text};
 
-#[allow(deprecated, reason = "released")]
-pub use crate::compat::decode_object;
 use crate::{options::FieldValidation, resource::Resource};
 
 /// Upstream's message for a Scale that the scheme of custom resources cannot decode.
@@ -35,7 +33,7 @@ pub const NO_SCALE: &str =
 
 /// Decodes a body as the row's type and collects strict decoding errors. Adds a warning for each loss that upstream's
 /// decoders are silent about: further YAML documents, and text that is not Unicode.
-pub fn decode_with_warnings(
+pub fn decode_object(
     bytes: &Bytes,
     media: Media,
     expected: &Expected<'_>,
@@ -66,7 +64,7 @@ pub fn notation_of(bytes: &[u8], media: Media, row: &Resource) -> Notation {
     parsed.map(|(document, ..)| Notation::of(&row.schema, &document)).unwrap_or_default()
 }
 
-/// Like [`decode_with_warnings`], and first shows a JSON or YAML document to `inspect`.
+/// Like [`decode_object`], and first shows a JSON or YAML document to `inspect`.
 pub fn decode_inspected(
     bytes: &Bytes,
     media: Media,

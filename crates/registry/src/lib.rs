@@ -16,7 +16,6 @@
 //! ```
 
 pub mod admission;
-mod compat;
 pub mod decode;
 mod derived;
 pub mod docs;
@@ -27,8 +26,6 @@ pub mod printer;
 pub mod resource;
 mod store;
 
-#[allow(deprecated, reason = "released")]
-pub use compat::may_be_written;
 pub use derived::Derived;
 pub use store::*;
 

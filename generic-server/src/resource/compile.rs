@@ -122,7 +122,7 @@ impl Compiled {
             None => {
                 let backing = backing.expect("a server with a stored resource has a store");
                 // Any object may have been written by a program with another schema.
-                Lister::custom(self.row().clone(), &self.rows, u64::MAX, backing)
+                Lister::custom(self.row().clone(), &self.rows, backing)
             }
         };
         lister.cache();

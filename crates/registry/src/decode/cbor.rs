@@ -21,7 +21,7 @@ pub fn type_of(bytes: &[u8]) -> Result<(Str, Str), TypeMetaError> {
 }
 
 impl Expected<'_> {
-    /// Like [`super::decode_with_warnings`], for CBOR.
+    /// Like [`super::decode_object`], for CBOR.
     pub(super) fn decode_cbor(
         &self,
         bytes: &[u8],

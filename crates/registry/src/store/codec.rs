@@ -6,167 +6,124 @@
 //!
 //! A built-in object is [normalized](Normalizer) before it is stored, and [sealed](Seal). A custom resource is sealed if
 //! it fits its schema, and the seal names that schema. Values without an intact seal are normalized, or pruned and
-//! defaulted, on their way into the cache. So is protobuf, unless it is one of this server's [`OwnWrites`].
+//! defaulted, on their way into the cache. So is protobuf, unless it is one of this server's [`own_writes`].
 
+mod built_in;
+mod custom;
+mod layout;
 mod malformed;
 mod normalize;
 mod own_writes;
 mod seal;
 mod summary;
 
-use std::{
-    cell::Cell,
-    sync::atomic::{AtomicBool, Ordering::Relaxed},
-};
+use std::sync::atomic::Ordering::Relaxed;
 
 use apimachinery::{
-    Str, Value,
+    Value,
     codec::{json, protobuf, text},
-    meta::GroupVersion,
     schema,
-    schema::LazySchema,
 };
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::Bytes;
 use storage::{
     Revision,
     cache::{Decode, DecodeError, Decoded, Fields, Labels, Previous},
-    encrypt,
     limits::MAX_VALUE,
 };
 
-pub(super) use self::seal::edition;
 use self::{
+    built_in::BuiltIn,
+    custom::Custom,
+    layout::{Layout, json_after},
     normalize::{Normalizer, read_untyped},
-    own_writes::OwnWrites,
+    own_writes::{Known, PendingWrite},
     seal::Seal,
-    summary::{InFlight, Summary},
+    summary::Summary,
+};
+pub(super) use self::{
+    layout::{custom_head, encode_after, head},
+    seal::edition,
 };
 use crate::resource::{Resource, SelectableField};
 
-/// The size in bytes above which a kind's compacted form is stored.
-const LARGE: usize = 1 << 20;
-
 /// The storage format of one resource.
-pub struct StoredForm {
-    /// The prefix of every object: `{"kind":"K","apiVersion":"V",`.
-    head: Bytes,
-    kind: Str,
-    api_version: Str,
-    fields: Vec<SelectableField>,
-    normalizer: Normalizer,
-    /// The seal of built-in objects.
-    seal: Option<Seal>,
-    /// Whether any value has been read that was not sealed.
-    has_read_unsealed: AtomicBool,
-    /// Whether the log says already that values are encrypted and the server has no keys.
-    has_read_encrypted: AtomicBool,
-    custom: Option<Custom>,
-    in_flight: InFlight,
-    /// Whether the store gets protobuf, which has no seal, so that every other reader normalizes it.
-    pub(super) stores_protobuf: bool,
-    pub(super) own_writes: OwnWrites,
-}
-
-/// The state needed to read stored custom resources.
-struct Custom {
-    versions: Vec<CustomVersion>,
-    /// The seal of objects that fit the current schemas. Without one, every object is parsed.
-    seal: Option<Seal>,
-    /// Whether the schemas have changed any value that was read.
-    has_altered: AtomicBool,
-}
-
-/// A version that custom resources may be stored in.
-struct CustomVersion {
-    head: Bytes,
-    /// The prefix used in responses; the same length as `head`.
-    sent: Bytes,
-    api_version: Str,
-    schema: LazySchema,
-    /// Whether any object has been read in this version.
-    is_read: AtomicBool,
+pub enum StoredForm {
+    /// Built-in objects, stored as sealed JSON.
+    Json(BuiltIn),
+    /// Built-in objects, stored as protobuf. That has no seal, so every other reader normalizes it.
+    Protobuf(BuiltIn),
+    /// Custom resources.
+    Custom(Custom),
+    /// Objects without a built-in type or a CRD, such as the copies of a cluster's. They are served as they were stored.
+    Untyped(Layout, Normalizer),
 }
 
 impl StoredForm {
     /// Creates the form of a row's objects in its storage version. `versions` holds the rows of all versions, for
     /// reading objects stored in another one.
     pub fn new(row: &Resource, versions: &[Resource]) -> Self {
-        let GroupVersion { group, version } = &row.storage_version;
-        let api_version = if group.is_empty() { version.clone() } else { Str::from(format!("{group}/{version}")) };
-        StoredForm {
-            head: head(&row.kind, &api_version),
-            kind: row.kind.clone(),
-            normalizer: Normalizer::new(row, api_version.clone(), versions),
-            api_version,
-            fields: row.selectable_fields.clone(),
-            seal: row.built_in.then(|| Seal::of_built_in(row)),
-            has_read_unsealed: AtomicBool::new(false),
-            has_read_encrypted: AtomicBool::new(false),
-            custom: None,
-            in_flight: InFlight::default(),
-            stores_protobuf: false,
-            own_writes: OwnWrites::default(),
+        if row.built_in {
+            return Self::Json(BuiltIn::new(row, versions));
+        }
+        let layout = Layout::new(row);
+        let normalizer = Normalizer::new(row, layout.api_version.clone(), versions);
+        Self::Untyped(layout, normalizer)
+    }
+
+    /// Like [`StoredForm::new`], for a built-in row whose store gets protobuf.
+    pub(super) fn protobuf(row: &Resource, versions: &[Resource]) -> Self {
+        Self::Protobuf(BuiltIn::new(row, versions))
+    }
+
+    /// Creates the form of custom resources. Objects written under the same text of `schemas` need not be parsed.
+    pub(super) fn custom(row: &Resource, versions: &[Resource], schemas: Option<&[u8]>) -> Self {
+        Self::Custom(Custom::new(row, versions, schemas))
+    }
+
+    fn layout(&self) -> &Layout {
+        match self {
+            Self::Json(BuiltIn { layout, .. })
+            | Self::Protobuf(BuiltIn { layout, .. })
+            | Self::Custom(Custom { layout, .. })
+            | Self::Untyped(layout, _) => layout,
         }
     }
 
-    /// Creates the form of custom resources, which each stay in whichever of `versions` they were stored in. Every object
-    /// is pruned and defaulted on read. `_settled` has no effect: a revision does not tell an object's schema.
-    pub fn custom(row: &Resource, versions: &[Resource], _settled: Revision) -> Self {
-        Self::of_schemas(row, versions, None)
-    }
-
-    /// Like [`StoredForm::custom`], but objects written under the same text of `schemas` need not be parsed.
-    pub(super) fn of_schemas(row: &Resource, versions: &[Resource], schemas: Option<&[u8]>) -> Self {
-        let version = |row: &Resource| {
-            let api_version = row.api_version();
-            let (head, sent) = (head(&row.kind, &api_version), custom_head(&row.kind, &api_version));
-            CustomVersion { head, sent, api_version, schema: row.schema.clone(), is_read: AtomicBool::new(false) }
-        };
-        let (versions, seal) = (versions.iter().map(version).collect(), schemas.map(Seal::of_schemas));
-        let custom = Custom { versions, seal, has_altered: AtomicBool::new(false) };
-        StoredForm { custom: Some(custom), seal: None, ..StoredForm::new(row, &[]) }
-    }
-
     /// Returns the seal of the values that need no parsing.
-    fn any_seal(&self) -> Option<&Seal> {
-        self.custom.as_ref().map_or(&self.seal, |custom| &custom.seal).as_ref()
-    }
-
-    /// Returns whether any custom resource read so far was changed to fit its schema.
-    pub(crate) fn has_altered(&self) -> bool {
-        self.custom.as_ref().is_some_and(|custom| custom.has_altered.load(Relaxed))
+    fn seal(&self) -> Option<&Seal> {
+        match self {
+            Self::Json(form) | Self::Protobuf(form) => Some(&form.seal),
+            Self::Custom(form) => form.seal.as_ref(),
+            Self::Untyped(..) => None,
+        }
     }
 
     /// Returns whether these are custom resources, and none has been read in another version.
     pub(super) fn has_read_only(&self, api_version: &str) -> bool {
-        let is_other = |version: &CustomVersion| version.api_version != api_version && version.is_read.load(Relaxed);
-        self.custom.as_ref().is_some_and(|custom| !custom.versions.iter().any(is_other))
+        matches!(self, Self::Custom(form) if form.has_read_only(api_version))
     }
 
-    /// Returns a custom resource's prefix in responses, if it differs from the stored one.
-    fn sent_head(&self, stored: &[u8]) -> Option<&Bytes> {
-        let mut versions = self.custom.iter().flat_map(|custom| &custom.versions);
-        versions.find(|version| stored.starts_with(&version.head)).map(|version| &version.sent)
+    /// Returns a custom resource's prefix in responses, which differs from the stored one.
+    fn sent_head(&self, stored: &[u8]) -> Option<&[u8]> {
+        if let Self::Custom(form) = self { form.sent_head(stored) } else { None }
     }
 
     /// Returns whether the bytes have a prefix that this server writes.
     fn is_own(&self, stored: &[u8]) -> bool {
-        let other = |custom: &Custom| custom.versions.iter().any(|version| stored.starts_with(&version.head));
-        stored.starts_with(&self.head) || self.custom.as_ref().is_some_and(other)
+        stored.starts_with(self.head()) || self.sent_head(stored).is_some()
     }
 
     /// Returns an object's prefix.
     fn head_of(&self, object: &Value) -> &Bytes {
-        let other = || {
-            let found = object.str_at(&["apiVersion"])?;
-            self.custom.as_ref()?.versions.iter().find(|version| version.api_version == found)
-        };
-        other().map_or(&self.head, |version| &version.head)
+        match self {
+            Self::Custom(form) if let Some(head) = form.head_of(object) => head,
+            _ => self.head(),
+        }
     }
 
     /// Returns the prefix of every object. A list of built-in objects sends the rest after a `{`.
     pub fn head(&self) -> &Bytes {
-        &self.head
+        &self.layout().head
     }
 
     /// Encodes an object for the store.
@@ -177,51 +134,41 @@ impl StoredForm {
     /// Turns an object into what readers would see, and encodes it so that they need not parse it. A form without a seal
     /// only encodes it.
     pub fn encode_normalized(&self, object: &mut Value) -> Bytes {
-        if self.custom.as_ref().is_some_and(|custom| custom.seal.is_some())
-            && let Ok((stored, read)) = self.encode_bare(object.clone())
-        {
-            *object = read;
-            return stored;
+        match self {
+            Self::Json(form) => form.encode(object, |_| true),
+            // This server must not serve anything else than the other readers do.
+            Self::Protobuf(form) => form.encode(object, |object| form.normalizer.leaves_unchanged(object)),
+            Self::Custom(Custom { seal: Some(_), .. }) if let Ok((stored, read)) = self.encode_bare(object.clone()) => {
+                *object = read;
+                stored
+            }
+            Self::Custom(_) | Self::Untyped(..) => self.encode(object),
         }
-        let Some(seal) = &self.seal else { return self.encode(object) };
-        self.normalizer.default(object);
-        let (json, metadata_end) = json_after(&self.head, object, false);
-        if json.len() > LARGE
-            && let Some(mut compacted) = self.normalizer.strategy.compacted(object)
-        {
-            compacted.remove_at(&["metadata", "resourceVersion"]);
-            return json::encode(&compacted).into();
-        }
-        // This server must not serve anything else than those readers do.
-        if self.stores_protobuf && !self.normalizer.leaves_unchanged(object) {
-            return json.into();
-        }
-        self.sealed(seal, json, object, metadata_end)
     }
 
-    fn sealed(&self, seal: &Seal, mut json: Vec<u8>, object: &Value, metadata_end: usize) -> Bytes {
-        seal.append(&mut json);
-        self.in_flight.put(json, Summary::of_tree(&self.fields, object, metadata_end))
-    }
-
-    /// Returns whether these are bytes of [`StoredForm::encode_normalized`] that readers need not parse.
-    pub(super) fn is_sealed(&self, json: &[u8]) -> bool {
-        self.seal.as_ref().is_some_and(|seal| seal.open(json).is_some())
+    /// Turns sealed JSON into protobuf, if a reader would only turn that back into the same JSON. The write's own event
+    /// then gets the JSON.
+    pub(super) fn transcode(&self, json: &Bytes) -> Option<PendingWrite<'_>> {
+        let Self::Protobuf(form) = self else { return None };
+        form.seal.open(json)?;
+        Some(form.layout.own_writes.add_protobuf(protobuf::transcode_lossless(json)?, json.clone()))
     }
 
     /// Decodes served bytes for a write that changes a part of them. A built-in object is parsed only as far as it is
     /// read.
     pub(super) fn decode_lazily(&self, served: &[u8]) -> Result<Value, json::JsonError> {
-        match self.normalizer.built_in_type() {
-            _ if schema::raw::is_in(&self.api_version, &self.kind) => schema::raw::decode(served),
-            Some(schema) if self.seal.is_some() => schema::decode_stored(schema, served),
+        match self {
+            _ if schema::raw::is_in(&self.layout().api_version, &self.layout().kind) => schema::raw::decode(served),
+            Self::Json(form) | Self::Protobuf(form) if let Some(schema) = form.normalizer.built_in_type() => {
+                schema::decode_stored(schema, served)
+            }
             _ => json::decode(served),
         }
     }
 
     /// Returns whether bytes that this form has encoded would be served as `served`, given the same revision.
     pub(super) fn is_served_as(&self, stored: &[u8], served: &[u8], revision: Revision) -> bool {
-        let sent_head = self.sent_head(stored).map_or(&[][..], |head| head);
+        let sent_head = self.sent_head(stored).unwrap_or_default();
         let (stored, Some(served)) = (&stored.trim_ascii_end()[sent_head.len()..], served.strip_prefix(sent_head))
         else {
             return false;
@@ -238,18 +185,25 @@ impl StoredForm {
 
     /// Returns whether every object read so far is stored just as readers see it.
     pub(super) fn is_verbatim(&self) -> bool {
-        self.seal.is_some() && !self.has_read_unsealed.load(Relaxed)
+        matches!(self, Self::Json(form) | Self::Protobuf(form) if !form.has_read_unsealed.load(Relaxed))
     }
 
     /// Returns whether any object read so far had fields that only another release knows. Readers do not see those.
     pub(super) fn has_read_foreign(&self) -> bool {
-        self.normalizer.has_read_foreign.load(Relaxed)
+        matches!(self, Self::Json(form) | Self::Protobuf(form) if form.normalizer.has_read_foreign.load(Relaxed))
     }
 
     /// Adds such fields of a stored value to the one that replaces it. It then has no seal, so that they stay hidden.
     pub(super) fn keeping_foreign(&self, new: &Bytes, old: &[u8]) -> Bytes {
-        let whole = self.has_read_foreign().then(|| self.normalizer.with_foreign(new, old)).flatten();
-        whole.map_or_else(|| new.clone(), |whole| self.encode(&whole))
+        match self {
+            Self::Json(form) | Self::Protobuf(form)
+                if self.has_read_foreign()
+                    && let Some(whole) = form.normalizer.with_foreign(new, old) =>
+            {
+                self.encode(&whole)
+            }
+            _ => new.clone(),
+        }
     }
 
     /// Encodes an unstored object for a response, keeping the version it came with.
@@ -263,15 +217,16 @@ impl StoredForm {
     /// and the object that readers see.
     pub fn encode_bare(&self, object: Value) -> Result<(Bytes, Value), DecodeError> {
         let mut read = object.clone();
-        if let Some(custom) = &self.custom {
-            custom.bring_up_to_date(&mut read)?;
+        if let Self::Custom(form) = self {
+            form.bring_up_to_date(&mut read)?;
         }
         if read == object {
             let (json, metadata_end) = json_after(self.head_of(&object), &object, false);
-            let seal = self.custom.as_ref().and_then(|custom| custom.seal.as_ref());
             // The seal must not be what makes an object too large.
-            if let Some(seal) = seal.filter(|_| json.len() + seal::LEN <= MAX_VALUE) {
-                return Ok((self.sealed(seal, json, &object, metadata_end), object));
+            if let Self::Custom(Custom { layout, seal: Some(seal), .. }) = self
+                && json.len() + seal::LEN <= MAX_VALUE
+            {
+                return Ok((layout.sealed(seal, json, &object, metadata_end), object));
             }
             return Ok((json.into(), object));
         }
@@ -301,29 +256,29 @@ impl StoredForm {
 
     /// Splices the revision into bytes that this form has encoded.
     pub fn with_revision(&self, stored: &Bytes, revision: Revision) -> Result<Bytes, DecodeError> {
-        Ok(match self.any_seal().is_some() && self.is_own(stored) {
-            true if let Some(decoded) = self.read_in_flight(stored, revision) => decoded.bytes,
-            true => self.read_form(stored.trim_ascii_end(), revision)?.bytes,
-            false => self.read(stored, revision, &|| None)?.bytes,
-        })
+        let is_sealable = self.seal().is_some() && self.is_own(stored);
+        Ok(if is_sealable { self.read_encoded(stored, revision) } else { self.read(stored, revision, &|| None) }?.bytes)
+    }
+
+    /// Reads what this form has encoded, whose seal needs no check.
+    fn read_encoded(&self, stored: &[u8], revision: Revision) -> Result<Decoded, DecodeError> {
+        self.read_own_json(stored, revision).map_or_else(|| self.read_form(stored.trim_ascii_end(), revision), Ok)
     }
 
     /// Reads any stored value. `previous` may return the served JSON of another state of the object.
     fn read(&self, stored: &[u8], revision: Revision, previous: Previous<'_>) -> Result<Decoded, DecodeError> {
-        if let Some(decoded) = self.read_in_flight(stored, revision) {
-            return Ok(decoded);
-        }
-        let verbatim = match self.any_seal() {
+        let verbatim = match self {
             _ if !self.is_own(stored) => None,
-            Some(seal) => seal.open(stored),
-            None => self.custom.is_none().then_some(stored),
+            _ if let Some(decoded) = self.read_own_json(stored, revision) => return Ok(decoded),
+            Self::Untyped(..) => Some(stored),
+            _ => self.seal().and_then(|seal| seal.open(stored)),
         };
         match verbatim {
             Some(json) => self.read_form(json, revision),
             None => {
                 let object = self.rewrite(stored, previous)?;
                 let (json, metadata_end) = json_after(self.head_of(&object), &object, false);
-                match Summary::of_tree(&self.fields, &object, metadata_end) {
+                match Summary::of_tree(&self.layout().fields, &object, metadata_end) {
                     Some(summary) => Ok(self.served(&json, summary, revision)),
                     None => self.read_form(&json, revision),
                 }
@@ -343,91 +298,38 @@ impl StoredForm {
         if is_replaced {
             tracing::warn!(key, "stored object has text that is not valid UTF-8, serving it with U+FFFD");
         }
-        if let (Some(custom), Ok(decoded)) = (&self.custom, &decoded)
-            && let Some(version) = custom.versions.iter().find(|version| decoded.bytes.starts_with(&version.sent))
-        {
-            version.is_read.store(true, Relaxed);
+        if let (Self::Custom(form), Ok(decoded)) = (self, &decoded) {
+            form.note_read(&decoded.bytes);
         }
         decoded
     }
 
     /// Reads a value that this form has just sealed.
-    fn read_in_flight(&self, stored: &[u8], revision: Revision) -> Option<Decoded> {
-        self.in_flight.take(stored).map(|summary| self.served(stored.trim_ascii_end(), summary, revision))
+    fn read_own_json(&self, stored: &[u8], revision: Revision) -> Option<Decoded> {
+        let Known::Summary(summary) = self.layout().own_writes.take(stored)? else { return None };
+        Some(self.served(stored.trim_ascii_end(), summary, revision))
     }
 
     fn read_form(&self, stored: &[u8], revision: Revision) -> Result<Decoded, DecodeError> {
-        Ok(self.served(stored, Summary::of_json(&self.fields, stored)?, revision))
+        Ok(self.served(stored, Summary::of_json(&self.layout().fields, stored)?, revision))
     }
 
     fn served(&self, stored: &[u8], summary: Summary, revision: Revision) -> Decoded {
-        let Summary { metadata_end: end, labels, fields } = summary;
-        let empty = stored[..end].trim_ascii_end().ends_with(b"{");
-        let mut bytes = BytesMut::with_capacity(stored.len() + 42);
-        let sent_head = self.sent_head(stored).map_or(&[][..], |head| head);
-        bytes.put_slice(sent_head);
-        bytes.put_slice(&stored[sent_head.len()..end]);
-        if !empty {
-            bytes.put_u8(b',');
-        }
-        bytes.put_slice(b"\"resourceVersion\":\"");
-        let start = bytes.len();
-        bytes.put_slice(revision.to_string().as_bytes());
-        let version_at = start..bytes.len();
-        bytes.put_u8(b'"');
-        bytes.put_slice(&stored[end..]);
-        Decoded { bytes: bytes.freeze(), version_at, labels, fields }
+        layout::served(stored, self.sent_head(stored).unwrap_or_default(), summary, revision)
     }
 
     /// Normalizes bytes from another writer (protobuf, CBOR, a different member order or version, an embedded
     /// resourceVersion, other defaults).
     fn rewrite(&self, stored: &[u8], previous: Previous<'_>) -> Result<Value, DecodeError> {
-        if let Some(why) = encrypt::broken(stored) {
-            return Err(DecodeError(why.to_owned()));
-        }
-        if let Some(why) = encrypt::unconfigured(stored) {
-            if !self.has_read_encrypted.swap(true, Relaxed) {
-                tracing::error!(kind = %self.kind, error = %why, "cannot decrypt stored objects");
+        self.layout().check_decrypted(stored)?;
+        match self {
+            Self::Json(form) | Self::Protobuf(form) => {
+                form.note_unsealed();
+                form.normalizer.read(stored, previous)
             }
-            return Err(DecodeError(why));
+            Self::Custom(form) => form.read(stored),
+            Self::Untyped(_, normalizer) => normalizer.read(stored, previous),
         }
-        let Some(custom) = &self.custom else {
-            self.has_read_unsealed.store(true, Relaxed);
-            return self.normalizer.read(stored, previous);
-        };
-        let written = read_untyped(stored)?;
-        let mut object = written.clone();
-        let api_version = &custom.bring_up_to_date(&mut object)?.api_version;
-        if object != written {
-            custom.has_altered.store(true, Relaxed);
-        }
-        let kind = object.str_at(&["kind"]).unwrap_or("");
-        if kind != self.kind {
-            let found = format!("{api_version} {kind}");
-            return Err(DecodeError(format!("found {found:?}, expected {} {}", self.api_version, self.kind)));
-        }
-        Ok(object)
-    }
-}
-
-impl Custom {
-    /// Prunes and defaults an object written under an older schema of its version, and returns the version. Wrongly
-    /// typed members of metadata are dropped.
-    fn bring_up_to_date(&self, object: &mut Value) -> Result<&CustomVersion, DecodeError> {
-        let found = object.str_at(&["apiVersion"]).unwrap_or("");
-        let version = self.versions.iter().find(|version| version.api_version == found);
-        let version = version
-            .ok_or_else(|| DecodeError(format!("request to convert CR from an invalid group/version: {found}")))?;
-        if schema::read_custom(&version.schema, object).is_err() {
-            malformed::drop_malformed(&version.schema, object);
-            if schema::read_custom(&version.schema, object).is_err() {
-                schema::prune(&version.schema, object);
-            }
-        }
-        if object.at(&["metadata", "generation"]).and_then(Value::as_i64).unwrap_or(0) == 0 {
-            object.set(&["metadata", "generation"], 1);
-        }
-        Ok(version)
     }
 }
 
@@ -443,94 +345,25 @@ impl Decode for StoredForm {
         revision: Revision,
         previous: Previous<'_>,
     ) -> Result<(Decoded, Option<Bytes>), DecodeError> {
-        if value.starts_with(protobuf::MAGIC)
-            && let Some(json) = self.own_writes.take(value)
+        if let Self::Protobuf(form) = self
+            && value.starts_with(protobuf::MAGIC)
+            && let Some(Known::Json(json)) = form.layout.own_writes.take(value)
         {
-            // What the store holds is not what readers see.
-            self.has_read_unsealed.store(true, Relaxed);
-            let decoded = self.read(&json, revision, previous)?;
+            form.note_unsealed();
+            let decoded = self.read_encoded(&json, revision)?;
             return Ok((decoded, protobuf::with_resource_version(value, revision).map(Bytes::from)));
         }
         Ok((self.read_for_cache(key, value, revision, previous)?, None))
     }
 
     fn may_compress(&self) -> bool {
-        !self.normalizer.strategy.is_confidential()
-    }
-}
-
-/// Encodes an object without kind and apiVersion, after a prefix that holds them.
-pub(super) fn encode_after(head: &[u8], object: &Value, with_revision: bool) -> Bytes {
-    json_after(head, object, with_revision).0.into()
-}
-
-/// Returns the JSON with room for a seal and no more, because the store keeps the buffer. Also returns the offset of
-/// the metadata's last byte.
-fn json_after(head: &[u8], object: &Value, with_revision: bool) -> (Vec<u8>, usize) {
-    /// The capacity in bytes of each thread's buffer. Copying from it is much cheaper than measuring or growing.
-    const KEPT: usize = 128 << 10;
-    thread_local! {
-        static BUFFER: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
-    }
-    let mut buffer = BUFFER.take();
-    buffer.reserve_exact(KEPT);
-    let metadata_end = write_after(&mut buffer, head, object, with_revision);
-    if buffer.capacity() > KEPT {
-        buffer.reserve_exact(seal::LEN);
-        buffer.shrink_to(buffer.len() + seal::LEN);
-        return (buffer, metadata_end);
-    }
-    let mut json = Vec::with_capacity(buffer.len() + seal::LEN);
-    json.append(&mut buffer);
-    BUFFER.set(buffer);
-    (json, metadata_end)
-}
-
-fn write_after(out: &mut Vec<u8>, head: &[u8], object: &Value, with_revision: bool) -> usize {
-    let mut metadata_end = 0;
-    out.extend_from_slice(head);
-    let members = object.as_object().into_iter().flatten();
-    for (key, value) in members.filter(|(k, _)| k != "kind" && k != "apiVersion") {
-        json::write_string(out, key);
-        out.push(b':');
-        match value {
-            Value::Object(metadata)
-                if !with_revision && key == "metadata" && metadata.contains_key("resourceVersion") =>
-            {
-                let mut metadata = metadata.clone();
-                metadata.remove("resourceVersion");
-                json::encode_into(out, &Value::Object(metadata));
-            }
-            value => json::encode_into(out, value),
+        match self {
+            Self::Json(BuiltIn { normalizer, .. })
+            | Self::Protobuf(BuiltIn { normalizer, .. })
+            | Self::Untyped(_, normalizer) => !normalizer.strategy.is_confidential(),
+            Self::Custom(form) => !form.is_confidential,
         }
-        if key == "metadata" {
-            metadata_end = out.len() - 1;
-        }
-        out.push(b',');
     }
-    out.pop(); // the trailing comma after a member or the head
-    out.push(b'}');
-    metadata_end
-}
-
-/// Builds the prefix `{"kind":"K","apiVersion":"V",`.
-pub(super) fn head(kind: &str, api_version: &str) -> Bytes {
-    let mut out = b"{\"kind\":".to_vec();
-    json::write_string(&mut out, kind);
-    out.extend_from_slice(b",\"apiVersion\":");
-    json::write_string(&mut out, api_version);
-    out.push(b',');
-    out.into()
-}
-
-/// Builds `{"apiVersion":"V","kind":"K",`, the prefix of custom resources in responses.
-pub(super) fn custom_head(kind: &str, api_version: &str) -> Bytes {
-    let mut out = b"{\"apiVersion\":".to_vec();
-    json::write_string(&mut out, api_version);
-    out.extend_from_slice(b",\"kind\":");
-    json::write_string(&mut out, kind);
-    out.push(b',');
-    out.into()
 }
 
 /// Extracts the labels and these fields' values from an object's JSON, for selectors.

@@ -87,7 +87,7 @@ impl Lister {
     }
 
     /// Rejects with 422 unless the object `name` exists and is unreadable.
-    pub(crate) async fn unreadable_entry(&self, namespace: &str, name: &str) -> Result<CacheEntry, Status> {
+    async fn unreadable_entry(&self, namespace: &str, name: &str) -> Result<CacheEntry, Status> {
         let (key, by_storage) =
             (self.key(namespace, name), self.settings.features.enabled(Change::UnsafeDeletionInStorage));
         match self.entry(&key, ReadAt::Latest).await? {

@@ -55,20 +55,6 @@ pub(super) struct Encoded {
     pub(super) reader: Arc<StoredForm>,
 }
 
-impl Encoded {
-    /// Encodes an object's JSON. If the reader would only turn the result back into that JSON, it is told so.
-    fn encode(&self, json: Bytes) -> Result<Bytes, Error> {
-        if self.form == Form::Protobuf
-            && self.reader.is_sealed(&json)
-            && let Some(encoded) = protobuf::transcode_lossless(&json).map(Bytes::from)
-        {
-            self.reader.own_writes.add(encoded.clone(), json);
-            return Ok(encoded);
-        }
-        self.form.encode(&json)
-    }
-}
-
 #[async_trait]
 impl Layer for Encoded {
     fn inner(&self) -> &dyn Store {
@@ -92,12 +78,12 @@ impl Layer for Encoded {
     }
 
     async fn put(&self, key: &str, value: Bytes, expect: Expect, ttl: Option<Duration>) -> Result<Revision, Error> {
-        let value = self.encode(value)?;
-        let written = self.store.put(key, value.clone(), expect, ttl).await;
-        if written.is_err() {
-            self.reader.own_writes.take(&value);
-        }
-        written
+        let Some(write) = self.reader.transcode(&value) else {
+            return self.store.put(key, self.form.encode(&value)?, expect, ttl).await;
+        };
+        let revision = self.store.put(key, write.value(), expect, ttl).await?;
+        write.commit();
+        Ok(revision)
     }
 
     async fn put_series(
@@ -163,8 +149,13 @@ impl Layer for ProtobufIfLarge {
 
 #[cfg(test)]
 mod tests {
-    use apimachinery::Value;
-    use storage::memory::Memory;
+    use std::{
+        sync::Mutex,
+        task::{Context, Waker},
+    };
+
+    use apimachinery::{Value, object};
+    use storage::{cache::Decode as _, memory::Memory};
 
     use super::*;
 
@@ -189,5 +180,44 @@ mod tests {
         check(Form::Protobuf, map, |bytes| protobuf::decode(bytes).expect("protobuf")).await;
         let custom = br#"{"kind":"C","apiVersion":"a.b/v1","metadata":{"name":"c"},"data":{"a":"b"}}"#;
         check(Form::Cbor, custom, |bytes| cbor::decode(bytes).expect("CBOR")).await;
+    }
+
+    /// A store that keeps the last value, and answers no write.
+    struct Paused(Arc<dyn Store>, Mutex<Bytes>);
+
+    #[async_trait]
+    impl Layer for Paused {
+        fn inner(&self) -> &dyn Store {
+            &*self.0
+        }
+
+        async fn put(&self, _: &str, value: Bytes, _: Expect, _: Option<Duration>) -> Result<Revision, Error> {
+            *self.1.lock().unwrap() = value;
+            std::future::pending().await
+        }
+    }
+
+    #[tokio::test]
+    async fn cancelled_write_is_freed() {
+        let reader = Arc::new(StoredForm::protobuf(&crate::testing::config_maps(), &[]));
+        let paused = Arc::new(Paused(Memory::new(), Mutex::default()));
+        let store: Arc<dyn Store> =
+            Arc::new(Encoded { store: paused.clone(), form: Form::Protobuf, reader: reader.clone() });
+        let mut map = object! { "metadata" => object! { "name" => "c" }, "data" => object! { "a" => "b" } };
+        let json: Arc<[u8]> = reader.encode_normalized(&mut map)[..].into();
+        let mut write = store.put("/c", Bytes::from_owner(json.clone()), Expect::Absent, None);
+        assert!(write.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+        let value = paused.1.lock().unwrap().clone();
+        let event = || reader.decode_event("/c", &value, 7, &|| None).unwrap();
+        drop(write);
+        assert_eq!(Arc::strong_count(&json), 1);
+
+        // The store may apply it all the same. Its event is then decoded, to what a waiting write would have supplied.
+        let (decoded, protobuf) = event();
+        assert_eq!(protobuf, None);
+        let mut write = store.put("/c", Bytes::from_owner(json), Expect::Absent, None);
+        assert!(write.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+        let (supplied, protobuf) = event();
+        assert_eq!((supplied.bytes, protobuf.is_some()), (decoded.bytes, true));
     }
 }

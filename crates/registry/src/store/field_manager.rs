@@ -23,8 +23,6 @@ use apimachinery::{
 use async_trait::async_trait;
 use bytes::Bytes;
 
-#[allow(deprecated, reason = "released")]
-pub use crate::compat::{read_applied, read_applied_with_warnings};
 use crate::{
     decode,
     decode::deletion::DELETION_TIME,

@@ -48,7 +48,7 @@ pub struct Lister {
     pub(super) store: Arc<dyn Store>,
     /// The cache, started lazily because thousands of resources may have no objects.
     cache: OnceLock<Arc<Cache>>,
-    pub(crate) form: Arc<StoredForm>,
+    pub(super) form: Arc<StoredForm>,
     pub(super) settings: RegistrySettings,
     pub(super) prefix: Str,
     /// The rows of all versions, if there are several.
@@ -94,27 +94,29 @@ impl Lister {
     /// Like [`Lister::start_versions`], but the cache starts on first use.
     pub(super) fn idle(row: Resource, versions: Vec<Resource>, others: &[Resource], backing: &Backing) -> Arc<Self> {
         let known: Vec<Resource> = versions.iter().chain(others).cloned().collect();
-        let form = StoredForm::new(&row, &known);
+        let form = if backing.stores_protobuf(&row) {
+            StoredForm::protobuf(&row, &known)
+        } else {
+            StoredForm::new(&row, &known)
+        };
         Self::with_form(row, form, versions, backing)
     }
 
     /// Creates a custom resource lister whose cache starts on first use. `row` is the storage version's row, and
-    /// `versions` holds the rows of all versions. Every object is pruned and defaulted by its version's schema on read,
-    /// whatever `settled` is.
-    pub fn custom(row: Resource, versions: &[Resource], settled: u64, backing: &Backing) -> Arc<Self> {
-        let form = StoredForm::custom(&row, versions, settled);
+    /// `versions` holds the rows of all versions. Every object is pruned and defaulted by its version's schema on read.
+    pub fn custom(row: Resource, versions: &[Resource], backing: &Backing) -> Arc<Self> {
+        let form = StoredForm::custom(&row, versions, None);
         Self::with_form(row, form, versions.to_vec(), backing)
     }
 
     /// Like [`Lister::custom`], but objects that were written under the same schemas are read without parsing them.
     /// `schemas` is any text that changes whenever one of the rows' schemas does.
     pub fn of_schemas(row: Resource, versions: &[Resource], schemas: &[u8], backing: &Backing) -> Arc<Self> {
-        let form = StoredForm::of_schemas(&row, versions, Some(schemas));
+        let form = StoredForm::custom(&row, versions, Some(schemas));
         Self::with_form(row, form, versions.to_vec(), backing)
     }
 
-    fn with_form(row: Resource, mut form: StoredForm, versions: Vec<Resource>, backing: &Backing) -> Arc<Self> {
-        form.stores_protobuf = backing.stores_protobuf(&row);
+    fn with_form(row: Resource, form: StoredForm, versions: Vec<Resource>, backing: &Backing) -> Arc<Self> {
         let form = Arc::new(form);
         Arc::new(Lister {
             prefix: format!("{}/{}/", backing.root, row.storage_path).into(),
@@ -147,7 +149,7 @@ impl Lister {
         let cache = Cache::start(store.clone(), prefix.clone(), decode, options);
         cache.stop();
         Arc::new(Lister {
-            form: Arc::new(StoredForm::of_schemas(&row, versions, None)),
+            form: Arc::new(StoredForm::custom(&row, versions, None)),
             row: Arc::new(row),
             store,
             cache: cache.into(),

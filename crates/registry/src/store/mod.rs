@@ -73,8 +73,7 @@ const ETCD_TOO_LARGE: &str = "etcdserver: request is too large";
 /// The largest message that upstream's etcd client sends, and the start of its error for a larger one.
 const GRPC_LIMIT: usize = 2 << 20;
 const GRPC_TOO_LARGE: &str = "rpc error: code = ResourceExhausted desc = trying to send message larger than max";
-pub(crate) const ETCD_NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";
-pub(crate) const UNKNOWN_OUTCOME: &str = "the storage did not confirm the";
+const ETCD_NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";
 
 /// Write access to one stored resource: its [lister](Lister), admission, and validation that needs more than the object
 /// itself. It is lightweight, and several registries may share one lister.
@@ -232,7 +231,7 @@ impl Lister {
             StoreError::InvalidKey(_) => Status::bad_request(error.to_string()),
             // No Retry-After, on which clients would send the request again.
             StoreError::Timeout(why) => Status::timeout(
-                format_args!("{UNKNOWN_OUTCOME} {verb} of {} {name:?}: {why}", self.group_resource()),
+                format_args!("the storage did not confirm the {verb} of {} {name:?}: {why}", self.group_resource()),
                 0,
             ),
             StoreError::NoSpace(_) | StoreError::Unavailable(_) | StoreError::Closed | StoreError::Locked(_) => {

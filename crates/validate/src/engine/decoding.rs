@@ -6,7 +6,7 @@ use apimachinery::{
     schema::{self, Schema, Shape, builtin},
 };
 use registry::{
-    decode::{Expected, decode_with_warnings},
+    decode::{Expected, decode_object},
     options::FieldValidation,
     resource::Resource,
 };
@@ -48,7 +48,7 @@ pub(super) fn check(row: &Resource, object: &mut Value) -> Vec<Finding> {
 fn unknown_fields(row: &Resource, object: &Value) -> Option<Vec<Finding>> {
     let problems = |object: &Value| {
         let (body, expected) = (json::encode(object).into(), Expected { gvk: row.gvk(), row });
-        let decoded = decode_with_warnings(&body, Media::Json, &expected, FieldValidation::Strict, &mut Vec::new());
+        let decoded = decode_object(&body, Media::Json, &expected, FieldValidation::Strict, &mut Vec::new());
         decoded.ok().map(|(_, problems)| problems)
     };
     let (written, pruned) = (problems(object)?, without_nulls(object));

@@ -30,7 +30,7 @@ const RENAMED: &str = "autoscaling/v2beta2";
 const LARGE_ENOUGH: usize = 2048;
 
 /// The rules for reading one resource's stored objects.
-pub(super) struct Normalizer {
+pub struct Normalizer {
     kind: Str,
     /// Whether objects are of a built-in type. Others are only converted.
     typed: bool,

@@ -21,6 +21,11 @@ pub(in crate::store) fn edition() -> u32 {
     Seal::new(&[]).rules
 }
 
+/// Returns the checksum in a sealed value's seal.
+pub(super) fn checksum(sealed: &[u8]) -> u32 {
+    sealed.iter().rev().take(LEN).fold(0, |sum, byte| sum << 1 | u32::from(*byte == b'\t'))
+}
+
 /// Seals values, and recognizes those sealed under the same rules.
 pub(super) struct Seal {
     rules: u32,

@@ -70,7 +70,7 @@ impl Fixture {
         });
         let settings = RegistrySettings::default();
         let backing = Backing { store: Memory::new(), encryption: None, root: "/registry".into(), settings };
-        let lister = Lister::custom(rows[0].clone(), &rows, 0, &backing);
+        let lister = Lister::custom(rows[0].clone(), &rows, &backing);
         for name in (0..count).map(|i| format!("o{i:05}")) {
             let object = object! {
                 "kind" => "ConfigMap", "apiVersion" => "v1",
