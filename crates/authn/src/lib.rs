@@ -19,7 +19,6 @@ pub mod bootstrap;
 mod cache;
 mod certificate;
 pub mod config;
-mod csv;
 pub mod expressions;
 pub mod jwt;
 pub mod oidc;
@@ -33,6 +32,5 @@ pub use bearer_token::{
 };
 pub use cache::{CacheMetrics, CachedTokens, NoRandomNumbers};
 pub use certificate::{CertificateError, ClientCertificates, RequestHeader, RequestHeaderOptions};
-pub use csv::{CsvError, CsvFault};
 pub use refusal::Refusal;
 pub use token_file::{StaticTokens, TokenFileError};

@@ -22,10 +22,9 @@ use bytes::Bytes;
 pub use cbor::type_of as cbor_type;
 pub(crate) use conforming::conform_applied;
 pub use conforming::{as_encoded, check_convertible, conform, conform_from, defaulted, refusal};
+use data_encoding::HEXLOWER;
 pub use type_meta::{TypeMetaError, no_text_in, type_text};
 
-#[allow(deprecated, reason = "released")]
-pub(crate) use crate::compat::decode_object;
 use crate::{options::FieldValidation, resource::Resource};
 
 /// Upstream's message for a Scale that the scheme of custom resources cannot decode.
@@ -34,7 +33,7 @@ pub const NO_SCALE: &str =
 
 /// Decodes a body as the row's type and collects strict decoding errors. Adds a warning for each loss that upstream's
 /// decoders are silent about: further YAML documents, and text that is not Unicode.
-pub fn decode_with_warnings(
+pub fn decode_object(
     bytes: &Bytes,
     media: Media,
     expected: &Expected<'_>,
@@ -65,7 +64,7 @@ pub fn notation_of(bytes: &[u8], media: Media, row: &Resource) -> Notation {
     parsed.map(|(document, ..)| Notation::of(&row.schema, &document)).unwrap_or_default()
 }
 
-/// Like [`decode_with_warnings`], and first shows a JSON or YAML document to `inspect`.
+/// Like [`decode_object`], and first shows a JSON or YAML document to `inspect`.
 pub fn decode_inspected(
     bytes: &Bytes,
     media: Media,
@@ -470,7 +469,7 @@ pub(crate) fn excerpt(bytes: &[u8]) -> String {
     if bytes.starts_with(b"{") {
         return String::from_utf8_lossy(start).into_owned() + more;
     }
-    start.iter().map(|b| format!("{b:02x}")).collect::<String>() + more
+    HEXLOWER.encode(start) + more
 }
 
 /// Returns upstream's error message for a Go type that cannot be encoded or decoded as protobuf.

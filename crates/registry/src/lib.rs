@@ -16,7 +16,6 @@
 //! ```
 
 pub mod admission;
-mod compat;
 pub mod decode;
 mod derived;
 pub mod docs;
@@ -28,8 +27,6 @@ mod resolver;
 pub mod resource;
 mod store;
 
-#[allow(deprecated, reason = "released")]
-pub(crate) use compat::may_be_written;
 pub use derived::Derived;
 pub use resolver::{Resolver, Unavailable};
 pub use store::*;

@@ -29,7 +29,6 @@ pub struct KeyValue {
 
 /// A store's condition, for metrics.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct StoreStatus {
     /// Whether the embedded store has a fault, or no etcd member answers.
     pub is_failing: bool,

@@ -1,6 +1,6 @@
 //! Configuration of service IPs and ports, and of connections to kubelets, aggregated servers, and webhooks.
 
-use std::{net::IpAddr, num::NonZeroU64, path::PathBuf, time::Duration};
+use std::{num::NonZeroU64, path::PathBuf, time::Duration};
 
 use flags::Parsed;
 use generic_server::transport::CertificateFiles;

@@ -21,8 +21,6 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-#[allow(deprecated, reason = "released")]
-pub(crate) use crate::compat::{read_applied, read_applied_with_warnings};
 use crate::{
     decode,
     decode::deletion::DELETION_TIME,
