@@ -6,14 +6,17 @@ use std::sync::LazyLock;
 use apimachinery::{
     Value,
     codec::json,
+    compatibility,
     config::{self, built_in, pointer},
-    schema::{Field, Schema},
+    schema::{Field, Schema, Shape, builtin},
 };
 
 pub(super) const METRICS: &str = "autoscaling.alpha.kubernetes.io/metrics";
 pub(super) const CURRENT_METRICS: &str = "autoscaling.alpha.kubernetes.io/current-metrics";
 pub(super) const CONDITIONS: &str = "autoscaling.alpha.kubernetes.io/conditions";
 pub(super) const BEHAVIOR: &str = "autoscaling.alpha.kubernetes.io/behavior";
+pub(super) const BEHAVIOR_TYPE: &str = "HorizontalPodAutoscalerBehavior";
+pub(super) const CONDITION_TYPE: &str = "HorizontalPodAutoscalerCondition";
 /// The last two are dropped without being read.
 pub(super) const ALL: [&str; 6] = [
     METRICS,
@@ -100,17 +103,19 @@ fn leaf(value: &Value) -> String {
     String::from_utf8_lossy(&json::encode(value)).into_owned()
 }
 
-/// The type of each annotation's JSON.
-static SCHEMAS: LazyLock<[(&str, Schema); 4]> = LazyLock::new(|| {
-    let list = |items| config::list("", items).schema;
+/// The types of the annotations that hold metrics.
+static METRIC_LISTS: LazyLock<[Schema; 2]> = LazyLock::new(|| {
     let numbers = |value, average, utilization| [quantity(value), quantity(average), integer(utilization)];
-    [
-        (METRICS, list(metric(&numbers("targetValue", "targetAverageValue", "targetAverageUtilization")))),
-        (CURRENT_METRICS, list(metric(&numbers("currentValue", "currentAverageValue", "currentAverageUtilization")))),
-        (CONDITIONS, list(built_in("io.k8s.api.autoscaling.v2.HorizontalPodAutoscalerCondition"))),
-        (BEHAVIOR, built_in("io.k8s.api.autoscaling.v2.HorizontalPodAutoscalerBehavior")),
-    ]
+    let wanted = numbers("targetValue", "targetAverageValue", "targetAverageUtilization");
+    let current = numbers("currentValue", "currentAverageValue", "currentAverageUtilization");
+    [wanted, current].map(|numbers| config::list("", metric(&numbers)).schema)
 });
+
+/// Returns a type of v2 as the server's release has it. The fields of other releases are unknown in an annotation too.
+pub(super) fn type_in_v2(name: &str) -> Schema {
+    let id = builtin::by_name(&format!("io.k8s.api.autoscaling.v2.{name}")).expect("the table has the types of v2");
+    Schema::of(Shape::Ref(builtin::in_release(id, compatibility::release())))
+}
 
 fn quantity(name: &'static str) -> Field {
     pointer(name, built_in("io.k8s.apimachinery.pkg.api.resource.Quantity"))
@@ -139,8 +144,15 @@ fn metric([value, average, utilization]: &[Field; 3]) -> Schema {
 /// Decodes an annotation. Annotations are free text, and one that does not fit its type is ignored, as upstream does.
 pub(super) fn parse(object: &Value, annotation: &str) -> Option<Value> {
     let text = object.str_at(&["metadata", "annotations", annotation])?;
-    let (_, schema) = SCHEMAS.iter().find(|(name, _)| *name == annotation)?;
-    config::unmarshal(schema, text.as_bytes()).ok().map(|(value, _)| value)
+    let [metrics, current] = &*METRIC_LISTS;
+    let schema = match annotation {
+        METRICS => metrics.clone(),
+        CURRENT_METRICS => current.clone(),
+        CONDITIONS => config::list("", type_in_v2(CONDITION_TYPE)).schema,
+        BEHAVIOR => type_in_v2(BEHAVIOR_TYPE),
+        _ => return None,
+    };
+    config::unmarshal(&schema, text.as_bytes()).ok().map(|(value, _)| value)
 }
 
 #[cfg(test)]

@@ -1,21 +1,13 @@
 //! Converts `autoscaling/v1` to and from v2. The CPU target has a field; everything else is preserved in annotations.
 
-use apimachinery::{
-    Map, Str, Value,
-    fields::items,
-    object,
-    schema::{self, builtin},
-};
+use apimachinery::{Map, Str, Value, fields::items, object, schema};
 use registry::resource::Conversion;
 
 use super::{
-    annotations::{self, ALL, BEHAVIOR, CONDITIONS, CURRENT_METRICS, METRICS},
+    annotations::{self, ALL, BEHAVIOR, BEHAVIOR_TYPE, CONDITION_TYPE, CONDITIONS, CURRENT_METRICS, METRICS},
     metrics::{Side, flatten, nest},
 };
 use crate::conversion::renamed;
-
-const BEHAVIOR_TYPE: &str = "HorizontalPodAutoscalerBehavior";
-const CONDITION_TYPE: &str = "HorizontalPodAutoscalerCondition";
 
 /// The conversion of v1.
 pub(super) struct V1;
@@ -158,8 +150,7 @@ fn status_to_v1(object: &mut Value) {
 
 /// Decodes a value as a type of v2.
 fn typed(name: &str, value: Value) -> Option<Value> {
-    let id = builtin::by_name(&format!("io.k8s.api.autoscaling.v2.{name}"))?;
-    schema::decode(builtin::schema(id), value).ok().map(|(value, _)| value)
+    schema::decode(annotations::type_in_v2(name).resolve(), value).ok().map(|(value, _)| value)
 }
 
 /// Decodes the list in an annotation, whose items `convert` turns into the type `name`.
