@@ -43,8 +43,6 @@ pub struct Decl {
     pub(crate) escaped_keys: bool,
     /// Whether it is compared with the faults that `value/faulty.rs` describes.
     pub(crate) is_faulty: bool,
-    /// For an object, whether it may have undeclared members.
-    pub(crate) is_open: bool,
     /// For an object, the sorted names of the declared members that expressions cannot select.
     pub(crate) hidden: Vec<Str>,
     /// For an object, inherited fields, which its own fields shadow.
@@ -106,7 +104,6 @@ impl Decl {
             list_type: ListType::Atomic,
             escaped_keys: false,
             is_faulty: false,
-            is_open: false,
             hidden: Vec::new(),
             base: None,
         }
@@ -414,7 +411,7 @@ fn object(schema: &Schema, root: bool, name: &str) -> Decl {
         // A generated name has a suffix of at least one character.
         let names = [("name", MAX_NAME), ("generateName", MAX_NAME - 1)];
         let names = names.map(|(field, max)| (field, Arc::new(object_name(schema, field, max))));
-        let metadata = Decl { is_open: true, ..Decl::object(&format!("{name}.metadata"), names.into()) };
+        let metadata = Decl::object(&format!("{name}.metadata"), names.into());
         for (name, decl) in [("kind", text.clone()), ("apiVersion", text), ("metadata", Arc::new(metadata))] {
             fields.push(FieldDecl { name: name.into(), json: name.into(), decl });
         }
@@ -423,8 +420,7 @@ fn object(schema: &Schema, root: bool, name: &str) -> Decl {
     let decl = Decl::new(DeclKind::Object(fields), size, 0);
     let declared = schema.as_object().into_iter().flat_map(|object| &object.fields).map(|field| &field.name);
     let hidden = declared.filter(|name| decl.field_of(name).is_none()).cloned().collect();
-    let is_open = schema.preserve_unknown_fields || schema.as_object().is_none_or(|object| object.additional.is_some());
-    Decl { hidden, is_open, ..decl }
+    Decl { hidden, ..decl }
 }
 
 /// Declares a name in an object's metadata, which has at most `max` characters unless the schema allows fewer. Differs:

@@ -154,7 +154,7 @@ impl Data {
         }
         let (DeclKind::Object(_), DeclKind::Object(_)) = (&self.decl.kind, &other.decl.kind) else { return None };
         Some(all(self.json.as_object()?.iter().map(|(key, mine)| {
-            let Some(theirs) = other.json.get(key) else { return Ok(self.decl.overlooks(key, mine)) };
+            let Some(theirs) = other.json.get(key) else { return Ok(false) };
             match self.decl.field_of(key) {
                 Some(field) if !mine.is_null() && !theirs.is_null() => {
                     other.entry(&field.name).map_or(Ok(false), |theirs| same_part(from_json(mine, &field.decl), theirs))
@@ -228,7 +228,7 @@ impl Data {
             }
             matched.extend(place);
         }
-        Some(Ok(self.decl.is_faulty || matched.len() == places.len()))
+        Some(Ok(matched.len() == places.len()))
     }
 
     /// Returns the union of a set or map list with another list, whose items replace map list items with the same key.

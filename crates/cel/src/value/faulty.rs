@@ -2,11 +2,13 @@
 //!
 //! A set looks converted values up among its raw JSON items, so `1.0` does not find `1`, and objects cannot be looked up
 //! at all. An optional `oldSelf` loses its schema, so an object with undeclared members cannot be compared with it.
-//! Comparisons look only one way: a repeated item can stand for a missing one, and an unknown or null member for any other.
+//!
+//! Differs: upstream's comparisons look only one way, so a repeated item can stand for a missing one, and an unknown or
+//! null member for any other. Here different values are never equal.
 
 use std::{collections::HashSet, sync::Arc};
 
-use apimachinery::{Str, Value as Json, compatibility::Change, meta::go_text::go_type, schema::ListType};
+use apimachinery::{Value as Json, compatibility::Change, meta::go_text::go_type, schema::ListType};
 
 use super::{
     Error, Result, Value,
@@ -23,16 +25,13 @@ impl Decl {
         decl
     }
 
-    /// Returns a copy whose sets, map lists and objects behave as upstream's, or `None` if that changes nothing.
+    /// Returns a copy whose sets behave as upstream's, or `None` if that changes nothing.
     pub fn with_upstream_sets(&self) -> Option<Decl> {
         use DeclKind::{List, Map, Object};
         let (kind, is_faulty) = match &self.kind {
             List(items) => {
-                let is_faulty = match self.list_type {
-                    ListType::Atomic => false,
-                    ListType::Set if items.is_container() => true,
-                    _ => !Change::CELSetsByValue.applies(),
-                };
+                let has_numbers = matches!(items.kind, DeclKind::Double) && !Change::CELSetsByValue.applies();
+                let is_faulty = self.list_type == ListType::Set && (items.is_container() || has_numbers);
                 (items.with_upstream_sets().map(Arc::new).map(List), is_faulty)
             }
             Map(values) => (values.with_upstream_sets().map(Arc::new).map(Map), false),
@@ -43,7 +42,7 @@ impl Decl {
                         changed.get_or_insert_with(|| fields.clone())[i].decl = Arc::new(decl);
                     }
                 }
-                (changed.map(Object), self.is_open || fields.iter().any(|field| field.decl.nullable))
+                (changed.map(Object), false)
             }
             _ => return None,
         };
@@ -59,16 +58,7 @@ impl Decl {
 
     /// Returns whether this is a set that fails to find its own items.
     pub(super) fn has_raw_items(&self) -> bool {
-        let DeclKind::List(items) = &self.kind else { return false };
-        self.is_faulty
-            && self.list_type == ListType::Set
-            && (items.is_container() || matches!(items.kind, DeclKind::Double))
-    }
-
-    /// Returns whether an object can equal another that lacks this member.
-    pub(super) fn overlooks(&self, key: &Str, member: &Json) -> bool {
-        self.is_faulty
-            && (member.is_null() || (self.field_of(key).is_none() && self.hidden.binary_search(key).is_err()))
+        self.is_faulty && matches!(self.kind, DeclKind::List(_))
     }
 }
 
@@ -114,7 +104,7 @@ impl Data {
     /// Compares a set with a list of its size.
     pub(super) fn same_raw_items(&self, other: &Value) -> Option<Result<bool>> {
         let (mine, theirs) = (self.json.as_array()?, raw_items(other)?);
-        Some(raw_keys(mine).and_then(|mine| Ok(mine.is_superset(&raw_keys(&theirs)?))))
+        Some(raw_keys(mine).and_then(|mine| Ok(mine == raw_keys(&theirs)?)))
     }
 
     /// Appends a list's items to a set, unless it finds them there.
@@ -138,7 +128,7 @@ impl Data {
             let same = match (self.decl.field_of(key), other.json.get(key)) {
                 (None, _) if self.decl.hidden.binary_search(key).is_err() => Err(Error::no_overload()),
                 // A null counts as absent only where there is a schema.
-                (_, theirs) if mine.is_null() => Ok(theirs.is_none()),
+                _ if mine.is_null() => Ok(false),
                 (Some(field), Some(theirs)) => same_part(from_json(mine, &field.decl), from_json(theirs, &other.decl)),
                 (_, theirs) => Ok(theirs == Some(mine)),
             };
