@@ -40,6 +40,7 @@ struct Shared {
     /// The version of the latest change, which watches wait on.
     changed: watch::Sender<usize>,
     is_down: watch::Sender<bool>,
+    holds_lists: watch::Sender<bool>,
 }
 
 #[derive(Default)]
@@ -59,7 +60,8 @@ impl Aggregated {
         let listener = runtime.block_on(TcpListener::bind(("127.0.0.1", 0))).expect("a port");
         let port = listener.local_addr().expect("bound").port();
         let (changed, is_down) = (watch::Sender::new(0), watch::Sender::new(false));
-        let shared = Arc::new(Shared { state: Mutex::default(), changed, is_down });
+        let shared =
+            Arc::new(Shared { state: Mutex::default(), changed, is_down, holds_lists: watch::Sender::new(false) });
         runtime.spawn(serve(listener, TlsAcceptor::from(Arc::new(tls)), shared.clone()));
         Aggregated { port, bundle: STANDARD.encode(bundle), shared, _runtime: runtime }
     }
@@ -77,6 +79,11 @@ impl Aggregated {
     /// Sets whether the server drops all connections.
     pub fn set_down(&self, is_down: bool) {
         self.shared.is_down.send_replace(is_down);
+    }
+
+    /// Sets whether the lists of a namespace wait.
+    pub fn hold_lists(&self, holds: bool) {
+        self.shared.holds_lists.send_replace(holds);
     }
 
     /// Returns the names of its objects.
@@ -138,6 +145,9 @@ async fn answer(request: Request<Incoming>, shared: Arc<Shared>) -> Result<Respo
         return Ok(watched(shared, since.unwrap_or(0)));
     }
     let (code, value) = shared.act(&parts.method, &namespace, &name, &body);
+    if parts.method == Method::GET && name.is_empty() && !namespace.is_empty() {
+        let _ = shared.holds_lists.subscribe().wait_for(|holds| !holds).await; // the sender outlives this
+    }
     Ok(if code < 300 { document(code, &value) } else { failure(code) })
 }
 

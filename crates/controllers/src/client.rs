@@ -118,6 +118,11 @@ impl Client {
         Client { user: Arc::new(user), agent, ..self }
     }
 
+    /// Returns the server's `--request-timeout`.
+    pub(crate) async fn request_timeout(&self) -> Result<Duration, Status> {
+        Ok(self.pipeline_slot.pipeline().await?.request_timeout)
+    }
+
     /// Returns the term, which delays restores while it is held. Fails if the term is over.
     fn term(&self) -> Result<Option<Arc<Term>>, Status> {
         let over = || Status::service_unavailable("the controllers of this server no longer lead");

@@ -8,8 +8,6 @@ use std::{
 
 use tokio::time::{Instant, timeout};
 
-/// For how long a call may occupy a worker.
-const TIMEOUT: Duration = Duration::from_secs(5);
 /// The time after a timeout within which no further call is made.
 const PAUSE: Duration = Duration::from_secs(30);
 
@@ -18,8 +16,8 @@ const PAUSE: Duration = Duration::from_secs(30);
 pub(crate) struct Hangs(Mutex<HashMap<String, Instant>>);
 
 impl Hangs {
-    /// Returns `None` if the call times out, or is not made because another to this target just has.
-    pub(crate) async fn guard<T>(&self, target: &str, call: impl Future<Output = T>) -> Option<T> {
+    /// Returns `None` if the call outlasts `limit`, or is not made because another to this target just has.
+    pub(crate) async fn guard<T>(&self, target: &str, limit: Duration, call: impl Future<Output = T>) -> Option<T> {
         if let Some(next) = self.targets().get_mut(target) {
             if Instant::now() < *next {
                 return None;
@@ -27,7 +25,7 @@ impl Hangs {
             // Only this call tries again.
             *next = Instant::now() + PAUSE;
         }
-        let result = timeout(TIMEOUT, call).await.ok();
+        let result = timeout(limit, call).await.ok();
         let (mut targets, now) = (self.targets(), Instant::now());
         targets.retain(|name, next| name != target && now < *next + PAUSE);
         if result.is_none() {
@@ -47,17 +45,19 @@ mod tests {
 
     use super::*;
 
+    const TIMEOUT: Duration = Duration::from_secs(5);
+
     #[tokio::test(start_paused = true)]
     async fn hung_target_costs_one_timeout() {
         let (hangs, start) = (Hangs::default(), Instant::now());
         for _ in 0..60 {
-            assert_eq!(hangs.guard("hung", pending::<()>()).await, None);
+            assert_eq!(hangs.guard("hung", TIMEOUT, pending::<()>()).await, None);
         }
         assert_eq!(start.elapsed(), TIMEOUT);
-        assert_eq!(hangs.guard("other", ready(1)).await, Some(1));
+        assert_eq!(hangs.guard("other", TIMEOUT, ready(1)).await, Some(1));
         tokio::time::advance(PAUSE).await;
         for number in 0..2 {
-            assert_eq!(hangs.guard("hung", ready(number)).await, Some(number));
+            assert_eq!(hangs.guard("hung", TIMEOUT, ready(number)).await, Some(number));
         }
     }
 }

@@ -22,7 +22,7 @@ use kube_core::admission::Recount;
 use storage::cache::Object;
 use tokio::{sync::Notify, task::JoinSet};
 
-use self::aggregated::Aggregated;
+use self::aggregated::Lists;
 use crate::{
     context::ControllerContext,
     follow::follow,
@@ -33,6 +33,7 @@ use crate::{
     workqueue::{Backoff, Outcome, Queue},
 };
 
+const QUEUE: &str = "resourcequota_primary";
 const QUOTAS: GrRef<'static> = GrRef::new("", "resourcequotas");
 /// The number of quotas recounted concurrently (`--concurrent-resource-quota-syncs`).
 const WORKERS: usize = 5;
@@ -68,6 +69,7 @@ struct Controller {
     shared: Arc<ControllerContext>,
     queue: Queue<Key>,
     known: Mutex<Known>,
+    lists: Lists,
     /// Signals that the set of resources to follow may have changed.
     changed: Notify,
     /// Signals a recount, which may have found a kind that was not served before.
@@ -78,9 +80,10 @@ struct Controller {
 
 /// Keeps the status of resource quotas up to date.
 pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
-    let queue = Queue::new("resourcequota_primary", Backoff::default(), &shared.metrics);
+    let queue = Queue::new(QUEUE, Backoff::default(), &shared.metrics);
     let quotas = shared.lister(QUOTAS.group, QUOTAS.resource).clone();
     let controller = Arc::new(Controller {
+        lists: Lists::new(shared.clone(), queue.clone()),
         shared,
         queue: queue.clone(),
         known: Mutex::default(),
@@ -132,6 +135,8 @@ impl Controller {
         self.changed.notify_one();
         if new.is_some() {
             self.queue.add(key);
+        } else {
+            self.lists.forget(&key);
         }
     }
 
@@ -200,6 +205,7 @@ impl Controller {
     async fn sync(&self, key: &Key) -> Result<Outcome, Status> {
         let Some(quota) = objects::read(&self.shared, QUOTAS, key).await? else {
             self.known().recounted.remove(key);
+            self.lists.forget(key);
             return Ok(Outcome::Done);
         };
         let version = Str::from(Meta::of(&quota).resource_version());
@@ -211,11 +217,11 @@ impl Controller {
         let kinds = self.kinds_for(&hard).await?;
         self.counted.notify_one();
         Recount::wait_for_charged_writes(&key.namespace).await;
-        let aggregated = Aggregated::count(&self.shared, &kinds, &hard, &key.namespace).await?;
+        let aggregated = self.lists.count(&kinds, key, &quota).await?;
         let mut recount = Recount::new(&spec, self.shared.features());
         aggregated.add_to(&mut recount);
         let mut used = self.count(key, &kinds, recount).await?;
-        aggregated.keep_unknown(&quota, &mut used);
+        aggregated.correct(&quota, &mut used);
         // Nothing was freed, so the difference may be objects that another server has admitted and not yet stored.
         if may_be_charging && only_releases(&quota, &hard, &used) {
             return Ok(Outcome::After(AGAIN.max(self.pause())));

@@ -288,7 +288,36 @@ fn quota_counts_objects_of_other_servers() {
     uses("1", "1");
     other.set_down(true);
     delete(&server, "/api/v1/namespaces/default/secrets/s", "Background");
-    uses("1", "0");
+    let used = || server.request("GET", &format!("{quotas}/q"), None).json()["status"]["used"].take();
+    server.in_the_end("the unknown count is left out", || used() == json!({"count/secrets": "0"}));
+    server.made("/api/v1/namespaces/default/secrets", object("admitted", &[]));
+}
+
+#[test]
+#[ignore = "slow"]
+fn slow_count_holds_up_no_quota() {
+    const QUOTAS: usize = 12;
+    let (server, other) = servers();
+    server.made(BOXES, object("a", &[]));
+    other.hold_lists(true);
+    let quotas = "/api/v1/namespaces/default/resourcequotas";
+    let hard = json!({"count/boxes.boxes.test": "5", "count/secrets": "5"});
+    for number in 0..QUOTAS {
+        server.made(quotas, json!({"metadata": {"name": format!("q{number}")}, "spec": {"hard": hard}}));
+    }
+    let all_use = |expect: Value| {
+        server.in_the_end(&format!("all use {expect}"), || {
+            let list = server.request("GET", quotas, None).json();
+            list["items"].as_array().expect("a list").iter().all(|quota| quota["status"]["used"] == expect)
+        });
+    };
+    all_use(json!({"count/secrets": "0"}));
+    // Longer than a controller's other calls to that server may take.
+    std::thread::sleep(std::time::Duration::from_secs(6));
+    other.hold_lists(false);
+    let released = std::time::Instant::now();
+    all_use(json!({"count/boxes.boxes.test": "1", "count/secrets": "0"}));
+    assert!(released.elapsed().as_secs() < 20, "the lists were given up, and repeated after a pause");
 }
 
 #[test]

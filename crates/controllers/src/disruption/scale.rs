@@ -1,6 +1,6 @@
 //! Computes the desired replica count of the controllers that own a set of pods.
 
-use std::collections::HashMap;
+use std::{collections::HashMap, time::Duration};
 
 use apimachinery::{
     Str, Value,
@@ -9,6 +9,9 @@ use apimachinery::{
 };
 
 use crate::{client::segment, context::ControllerContext, kinds::collection, objects, objects::Key, remote};
+
+/// For how long an aggregated server may occupy a worker.
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The total scale of all controllers.
 #[derive(Debug, Default)]
@@ -101,7 +104,11 @@ async fn of_subresource(
         return read.await;
     }
     let target = format!("{kind} in {api_version}");
-    shared.hangs.guard(&target, read).await.unwrap_or_else(|| Err(format!("the server of {target} does not answer")))
+    shared
+        .hangs
+        .guard(&target, TIMEOUT, read)
+        .await
+        .unwrap_or_else(|| Err(format!("the server of {target} does not answer")))
 }
 
 async fn read_scale(

@@ -1,64 +1,173 @@
 //! Counts the objects of aggregated servers, for limits such as `count/flunders.wardle.example.com`.
+//!
+//! A list may take as long as any request. A slow one goes on in the background, so that it holds up neither the rest of
+//! its quota nor a worker.
+
+use std::{
+    collections::HashMap,
+    sync::{Arc, Mutex, OnceLock},
+    time::Duration,
+};
 
 use apimachinery::{
     Map, Str, Value,
     fields::items,
+    json::scan,
     meta::{GrRef, GroupResource, status::Status},
     request::Verb,
 };
+use futures_util::future::join_all;
 use kube_core::admission::Recount;
+use thread_safe::{WeakMap, lock};
+use tokio::{sync::Semaphore, task::JoinSet, time::timeout};
 
-use crate::{client::Client, context::ControllerContext, kinds::List, remote};
+use super::with_later_charges;
+use crate::{client::Client, context::ControllerContext, kinds::List, objects::Key, remote, workqueue::Queue};
 
 /// The verbs that a resource needs to be counted (same as upstream).
 const WANTED: &[Verb] = &[Verb::Create, Verb::Delete, Verb::List, Verb::Watch];
+/// The number of one resource's lists that run at once.
+const TURNS: usize = 5;
+/// For how long a recount waits for a list.
+const WAIT: Duration = Duration::from_secs(1);
 
-/// The aggregated resources that a quota limits, each with its number of objects, unless its server does not answer.
-pub(super) struct Aggregated(Vec<(GroupResource, Option<usize>)>);
+/// The lists of all quotas.
+pub(super) struct Lists {
+    shared: Arc<ControllerContext>,
+    queue: Queue<Key>,
+    turns: WeakMap<GroupResource, Semaphore>,
+    slow: Mutex<HashMap<Key, HashMap<GroupResource, SlowList>>>,
+}
 
-impl Aggregated {
-    /// Sends no request unless `hard` names a resource that is not among `kinds`, in a group that has an APIService.
-    pub(super) async fn count(
-        shared: &ControllerContext,
-        kinds: &List,
-        hard: &Value,
-        namespace: &str,
-    ) -> Result<Self, Status> {
-        let mut names = Recount::counted_by_name(hard.as_object().into_iter().flat_map(Map::keys).map(Str::as_str));
-        names.retain(|name| kinds.resource(name.as_ref()).is_none() && may_be_registered(kinds, &name.group));
-        let mut counts = Vec::new();
-        if names.is_empty() {
-            return Ok(Aggregated(counts));
-        }
-        let client = shared.client();
-        let found = remote::discover(&client, &shared.kinds, WANTED).await?;
-        for name in names {
-            let is_in_group = |version: &Str| version.split_once('/').is_some_and(|(group, _)| group == name.group);
-            if let Some(resource) = found.resources.iter().find(|it| it.namespaced && it.name() == name) {
-                let (target, path) = (resource.collection(""), resource.collection(namespace));
-                let counted = shared.hangs.guard(&target, objects_in(&client, &path)).await;
-                counts.push((name, counted.and_then(Result::ok)));
-            } else if found.stale.iter().any(|(version, _)| is_in_group(version)) {
-                counts.push((name, None));
-            }
-        }
-        Ok(Aggregated(counts))
+/// A list that has outlasted its recount. It queues the quota when it ends.
+struct SlowList {
+    /// The quota before the list.
+    quota: Value,
+    result: Arc<OnceLock<Option<usize>>>,
+    _task: JoinSet<()>,
+}
+
+/// The number of one resource's objects.
+enum Count {
+    /// That of a list, which began at this state of the quota.
+    Listed(usize, Value),
+    /// Its list is still running.
+    Pending(SlowList),
+    Unknown,
+}
+
+/// The aggregated resources that a quota limits, each with its count.
+pub(super) struct Aggregated {
+    listed: Vec<(GroupResource, usize, Value)>,
+    pending: Vec<GroupResource>,
+    unknown: Vec<GroupResource>,
+}
+
+impl Lists {
+    pub(super) fn new(shared: Arc<ControllerContext>, queue: Queue<Key>) -> Self {
+        Lists { shared, queue, turns: WeakMap::default(), slow: Mutex::default() }
     }
 
+    /// Ends the lists of a quota.
+    pub(super) fn forget(&self, key: &Key) {
+        lock(&self.slow).remove(key);
+    }
+
+    /// Sends no request unless the quota names a resource that is not among `kinds`, in the group of another server.
+    pub(super) async fn count(&self, kinds: &List, key: &Key, quota: &Value) -> Result<Aggregated, Status> {
+        let hard = quota.at(&["spec", "hard"]).and_then(Value::as_object);
+        let mut names = Recount::counted_by_name(hard.into_iter().flat_map(Map::keys).map(Str::as_str));
+        names.retain(|name| kinds.resource(name.as_ref()).is_none() && may_be_aggregated(kinds, &name.group));
+        let mut aggregated = Aggregated { listed: Vec::new(), pending: Vec::new(), unknown: Vec::new() };
+        let mut earlier = lock(&self.slow).remove(key).unwrap_or_default();
+        if names.is_empty() {
+            return Ok(aggregated);
+        }
+        let found = remote::discover(&self.shared.client(), &self.shared.kinds, WANTED).await?;
+        let counts = join_all(names.iter().map(|name| {
+            let resource = found.resources.iter().find(|it| it.namespaced && it.name() == *name);
+            let earlier = earlier.remove(name);
+            async move {
+                match (resource, earlier) {
+                    (None, _) => Count::Unknown,
+                    (Some(_), Some(list)) => list.count(),
+                    (Some(resource), None) => self.list(resource, key, quota).await,
+                }
+            }
+        }));
+        let counts = counts.await;
+        for (name, count) in names.into_iter().zip(counts) {
+            match count {
+                Count::Listed(count, before) => aggregated.listed.push((name, count, before)),
+                Count::Unknown => aggregated.unknown.push(name),
+                Count::Pending(list) => {
+                    lock(&self.slow).entry(key.clone()).or_default().insert(name.clone(), list);
+                    aggregated.pending.push(name);
+                }
+            }
+        }
+        Ok(aggregated)
+    }
+
+    async fn list(&self, resource: &remote::Resource, key: &Key, quota: &Value) -> Count {
+        let turns = self.turns.get_or_insert_with(resource.name(), || Semaphore::new(TURNS));
+        let wait = if turns.available_permits() > 0 { WAIT } else { Duration::ZERO };
+        let (client, hangs) = (self.shared.client(), self.shared.hangs.clone());
+        let (target, path) = (resource.collection(""), resource.collection(&key.namespace));
+        let mut list = Box::pin(async move {
+            let _turn = turns.acquire().await;
+            let limit = client.request_timeout().await.ok()?;
+            hangs.guard(&target, limit, objects_in(&client, &path)).await?.ok()
+        });
+        if let Ok(result) = timeout(wait, &mut list).await {
+            return result.map_or(Count::Unknown, |count| Count::Listed(count, quota.clone()));
+        }
+        let (result, mut task) = (Arc::new(OnceLock::new()), JoinSet::new());
+        let (filled, queue, key) = (result.clone(), self.queue.clone(), key.clone());
+        task.spawn(async move {
+            let count = supervisor::catch(super::QUEUE, list).await.unwrap_or_default();
+            filled.get_or_init(|| count);
+            queue.add(key);
+        });
+        Count::Pending(SlowList { quota: quota.clone(), result, _task: task })
+    }
+}
+
+impl SlowList {
+    fn count(self) -> Count {
+        match self.result.get().copied() {
+            Some(Some(count)) => Count::Listed(count, self.quota),
+            Some(None) => Count::Unknown,
+            None => Count::Pending(self),
+        }
+    }
+}
+
+impl Aggregated {
     pub(super) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.listed.is_empty() && self.pending.is_empty() && self.unknown.is_empty()
     }
 
     pub(super) fn add_to(&self, recount: &mut Recount) {
-        for (name, count) in &self.0 {
-            (0..count.unwrap_or(0)).for_each(|_| recount.add(&name.group, &name.resource, &Value::Null));
+        for (name, count, _) in &self.listed {
+            (0..*count).for_each(|_| recount.add(&name.group, &name.resource, &Value::Null));
         }
     }
 
-    /// Leaves the usage of what could not be counted as the quota has it.
-    pub(super) fn keep_unknown(&self, quota: &Value, used: &mut Value) {
-        for (name, _) in self.0.iter().filter(|(_, count)| count.is_none()) {
-            let limit = format!("count/{}.{}", name.resource, name.group);
+    /// Corrects a recount's usage. A pending count stays as the quota has it. An unknown one is left out, so admission
+    /// refuses new objects of that resource alone.
+    pub(super) fn correct(&self, quota: &Value, used: &mut Value) {
+        let limit = |name: &GroupResource| format!("count/{}.{}", name.resource, name.group);
+        for (name, _, before) in &self.listed {
+            let limit = limit(name);
+            if let Some(amount) = with_later_charges(used, before, quota).get(&limit) {
+                used.set(&[&limit], amount.clone());
+            }
+        }
+        for limit in self.pending.iter().chain(&self.unknown).map(limit) {
+            used.remove_at(&[&limit]);
+        }
+        for limit in self.pending.iter().map(limit) {
             if let Some(amount) = quota.at(&["status", "used", &limit]) {
                 used.set(&[&limit], amount.clone());
             }
@@ -66,10 +175,16 @@ impl Aggregated {
     }
 }
 
-fn may_be_registered(kinds: &List, group: &str) -> bool {
+/// Returns whether an APIService of the group may name a Service.
+fn may_be_aggregated(kinds: &List, group: &str) -> bool {
     let Some(services) = kinds.resource(GrRef::new("apiregistration.k8s.io", "apiservices")) else { return false };
     let Ok(snapshot) = services.lister.cache().synced() else { return true };
-    snapshot.range("", None).any(|service| service.key().ends_with(group))
+    let of_group = snapshot.range("", None).filter(|service| service.key().ends_with(group));
+    of_group.filter_map(|service| service.object()).any(|service| {
+        let json = service.json();
+        scan::text(&json, &["spec", "group"]).as_deref() == Some(group)
+            && scan::field(&json, &["spec", "service", "name"]).is_some()
+    })
 }
 
 async fn objects_in(client: &Client, collection: &str) -> Result<usize, Status> {
