@@ -63,6 +63,27 @@ def prunes_stashed_field(given: Input, difference: Difference) -> bool:
     return any(_is_only_about(it, difference) for it in owned if at(given.requested[0], ("spec", it)) is NOTHING)
 
 
+def applies_converted_field(given: Input, difference: Difference) -> bool:
+    """The difference is only about fields of the apply, which a webhook converts to the version of a manager."""
+    entries = Input(given.before).items("managedFields")
+    is_applier = any(it["operation"] == "Apply" and it["manager"] == given.manager for it in entries)
+    is_converted = at(given.definition, ("spec", "conversion", "strategy")) == "Webhook" and any(
+        not it["apiVersion"].endswith(f"/{given.version}") for it in entries
+    )
+    fields = at(given.requested[0], ("spec",))
+    if not (is_applier and is_converted and isinstance(fields, dict)):
+        return False
+    field, texts = rf"spec\.({'|'.join(fields)})\b", (difference.ours, difference.go)
+    if difference.place == "warning":
+        return len({re.sub(rf" {field}[^;]*;", "", it) for it in texts}) == 1
+    if difference.place.endswith(STASH):
+        ours, go = (json.loads(it.replace(ABSENT, "{}")) | dict.fromkeys(fields) for it in texts)
+        return bool(ours == go)
+    if difference.place == "cause":
+        return difference.go == ABSENT and bool(re.match(rf"\.?{field}", difference.ours))
+    return bool(re.search(field, difference.place))
+
+
 def _is_only_about(field: str, difference: Difference) -> bool:
     texts = (difference.ours, difference.go)
     if difference.place == "warning":

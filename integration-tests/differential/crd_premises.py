@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from testbed.client import Json
-from testbed.difference import ABSENT, Difference, as_text, walk
+from testbed.difference import ABSENT, Difference, as_text
 
 from .conversion import convert
 from .edits import NOTHING, at
@@ -96,19 +96,40 @@ def has_other_manager(given: Input, difference: Difference) -> bool:
 
 
 def has_narrower_manager(given: Input, _: Difference) -> bool:
-    """The stored object has a manager whose version may not fit: its schema differs, or a webhook fills it."""
+    """The stored object has a manager in another version, which may not fit: its schema differs, or a webhook fills it."""
     schemas = _schemas(given.definition)
-    used = [schemas.get(_version(it)) for it in Input(given.before).items("managedFields")]
-    has_webhook = at(given.definition, ("spec", "conversion", "strategy")) == "Webhook"
-    return any(has_webhook or one != other for one in used for other in schemas.values())
+    used = {_version(it) for it in Input(given.before).items("managedFields")} - {given.version}
+    return any(_has_webhook(given) or schemas.get(it) != other for it in used for other in schemas.values())
 
 
 def keeps_managers(given: Input, difference: Difference) -> bool:
-    """Our managedFields are those of the earlier object, and one of their versions has another schema."""
-    stored = at(given.before, ("metadata", "managedFields"))
-    return not any(walk(".managedFields", json.loads(difference.ours), stored)) and has_narrower_manager(
-        given, difference
+    """Our managers are the writer and those of the earlier object, and one of their versions has another schema."""
+    known = {it.get("manager") for it in Input(given.before).items("managedFields")} | {given.manager}
+    return {it.get("manager") for it in json.loads(difference.ours)} <= known and has_narrower_manager(given, difference)
+
+
+def is_hidden_in_unchanged_spec(given: Input, difference: Difference) -> bool:
+    """No webhook converts, the write's version shows the same spec as before, and our text is the stored one."""
+    schemas = _schemas(given.definition)
+    storage = next(it["name"] for it in given.definition["spec"]["versions"] if it["storage"])
+    if not given.before or _has_webhook(given) or given.version == storage:
+        return False
+    read = _as_read(schemas[_version(given.before)], given.before)
+    # The request's version adds its defaults to both.
+    old, new = (
+        _as_read(schemas[given.version], _converted(given.definition, it, given.version)).get("spec", {})
+        for it in (read, given.stored_by_go)
     )
+    # Those that the storage version lacks are not stored.
+    if _as_read(_below(schemas[storage], "spec"), old) != _as_read(_below(schemas[storage], "spec"), new):
+        return False
+    parent, _, name = difference.place.partition(".")[2].replace("[]", "[*]").rpartition(".")
+    kept = _holds([_converted(given.definition, read, storage)], parent)
+    return difference.ours in [as_text(it.get(name, NOTHING)) for it in kept]
+
+
+def _has_webhook(given: Input) -> bool:
+    return bool(at(given.definition, ("spec", "conversion", "strategy")) == "Webhook")
 
 
 def has_named_manager(given: Input, difference: Difference) -> bool:

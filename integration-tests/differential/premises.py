@@ -132,6 +132,8 @@ PREMISES: dict[str, Premise] = {
     "the owner has another version": crd_premises.has_other_manager,
     "a manager's version has another schema": crd_premises.has_narrower_manager,
     "the managers are the stored ones, of another schema": crd_premises.keeps_managers,
+    "ours is the stored value, which the request's version hides": crd_premises.is_hidden_in_unchanged_spec,
+    "the apply names a field that a webhook converts": combination_premises.applies_converted_field,
     "a manager used that version": crd_premises.has_named_manager,
     "the start time only gains a fraction": _adds_fraction,
     "the managers own only metadata that the request lacks": _drops_all_owned_metadata,

@@ -107,7 +107,6 @@ impl Served {
         let lister = Lister::of_schemas(stored.clone(), &rows, &schemas.fingerprint(), &dependencies.backing);
         let generation = ServedGeneration::new(crd, &schemas, &lister, dependencies);
         lister.set_generation(generation.clone());
-        lister.set_migrated(is_migrated(view));
         if let Some(previous) = previous {
             previous.generation.replaced.cancel();
             previous.registry.mark_outdated();
@@ -145,7 +144,6 @@ impl Served {
     /// Applies a change that left the CRD's spec alone. Returns whether the rows changed.
     pub(crate) fn update(&mut self, view: Definition<'_>, text: &Bytes, dependencies: &Dependencies) -> bool {
         self.share(text);
-        self.registry.set_migrated(is_migrated(view));
         let (names, terminating) = (view.accepted_names(), is_terminating(view));
         if names == self.names && terminating == self.terminating && visibility(view) == self.visibility {
             return false;

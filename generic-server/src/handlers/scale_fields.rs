@@ -1,5 +1,7 @@
 //! The field managers of a Scale: the owners of the parent object's replicas field, mapped to the Scale's field path.
 
+use std::collections::BTreeSet;
+
 use apimachinery::{
     Str, Value,
     meta::{GvkRef, TimeForm, Timestamp, status::Status},
@@ -76,12 +78,22 @@ impl ScaleFields<'_> {
     /// Calls `run` with the replicas path in each version of the kind.
     fn with_paths<T>(&self, object: &Value, run: impl FnOnce(&Scale<'_>) -> T) -> T {
         let rows = self.versions.iter().chain([self.row]).filter(|row| row.group == self.row.group);
-        let found: Vec<(Str, Option<Vec<Str>>)> = rows
+        let mut found: Vec<(Str, Option<Vec<Str>>)> = rows
             .map(|row| match self.row.strategy.versions().filter(|_| row.version != self.row.version) {
                 Some(versions) => (row.api_version(), self.converted_path(versions, object, &row.api_version())),
                 None => (row.api_version(), replicas_path(row).map(<[Str]>::to_vec)),
             })
             .collect();
+        // The managers of a version that a CRD has lost are taken to name the paths of the request's.
+        if self.row.is_of_crd() {
+            let entries = object.at(&PATH).and_then(Value::as_array).unwrap_or_default();
+            let mut removed: BTreeSet<&str> = entries.iter().filter_map(|it| it.str_at(&["apiVersion"])).collect();
+            removed.retain(|version| {
+                version.split_once('/').is_some_and(|(group, _)| group == self.row.group)
+                    && found.iter().all(|(known, _)| known != version)
+            });
+            found.extend(removed.into_iter().map(|it| (it.into(), replicas_path(self.row).map(<[Str]>::to_vec))));
+        }
         let names: Vec<Option<Vec<&str>>> =
             found.iter().map(|(_, path)| Some(path.as_ref()?.iter().map(Str::as_str).collect())).collect();
         let paths: Vec<_> = found.iter().zip(&names).map(|((v, _), path)| (v.as_str(), path.as_deref())).collect();

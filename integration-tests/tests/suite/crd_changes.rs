@@ -235,7 +235,8 @@ fn warned_fields_are_those_erased() {
     for seed in (0..200).step_by(10) {
         let specs = [1, 2, 3].map(|i| (format!("w{i}"), generated(seed + i, "").1));
         specs.iter().for_each(|(name, spec)| create(&server, name, spec));
-        let schema = generated(seed, "").0;
+        let mut schema = generated(seed, "").0;
+        schema["properties"]["changed"] = json!({"type": "boolean"});
         let new = match draw(seed, "change", 3) {
             0 => [("v2", open.clone()), ("v1", schema)],
             1 => [("v1", open.clone()), ("v2", schema)],
@@ -251,7 +252,7 @@ fn warned_fields_are_those_erased() {
             warned.extend(fields.map(|field| (field.to_owned(), count)));
         }
         for (name, _) in &specs {
-            patch(&server, &format!("/apis/a.test/v2/ws/{name}"), &json!({}));
+            patch(&server, &format!("/apis/a.test/v2/ws/{name}"), &json!({"spec": {"changed": true}}));
         }
         assert!(patch(&server, CRD, &whole).is_empty());
         for (name, spec) in &specs {

@@ -700,3 +700,81 @@ fn moved_manager_spares_third_version() {
         assert_eq!(apply(&server, "v2beta1", "a", "git", json!({"tags": tags})).json()["spec"]["tags"], tags);
     }
 }
+
+#[test]
+fn retiring_a_version_that_stored_nothing_is_reported() {
+    let fields = json!({"size": {"type": "string"}});
+    for is_removed_at_once in [false, true] {
+        let server = start(&fields);
+        change_versions(&server, |versions| versions.push(version("v2", false, &fields)));
+        assert_eq!(apply(&server, "v2", "a", "git", json!({"size": "big"})).status, 201);
+        if is_removed_at_once {
+            change_versions(&server, |versions| drop(versions.pop()));
+        } else {
+            change_versions(&server, |versions| versions[1]["served"] = false.into());
+        }
+        wait_for(&server, "MigrationSucceeded");
+        let object = server.request("GET", &path("v1", "a"), None).json();
+        assert!(is_removed_at_once || object["metadata"]["managedFields"][0]["apiVersion"] == "a.test/v1", "{object}");
+    }
+}
+
+/// Renames `colour` and `weight`, and turns the list `disk` into its one item.
+fn reshaped(spec: &Value, is_up: bool) -> Value {
+    let member = |(name, value): (&String, &Value)| match name.as_str() {
+        "colour" => ("color".to_owned(), value.clone()),
+        "color" => ("colour".to_owned(), value.clone()),
+        "weight" => ("mass".to_owned(), value.clone()),
+        "mass" => ("weight".to_owned(), value.clone()),
+        "disk" => (name.clone(), if is_up { value[0].clone() } else { json!([value]) }),
+        _ => (name.clone(), value.clone()),
+    };
+    spec.as_object().into_iter().flatten().map(member).collect()
+}
+
+#[test]
+fn removed_version_withdraws_or_refuses() {
+    let text = json!({"type": "string"});
+    let disk = json!({"type": "object", "properties": {"size": text, "class": text}});
+    let old = json!({"id": text, "colour": text, "weight": text, "disk": {"type": "array", "items": disk}});
+    let new =
+        json!({"id": text, "color": text, "mass": text, "disk": disk, "mode": {"type": "string", "default": "a"}});
+    let (server, webhook) = (start_with(&old, &["--migrate-custom-resources=false"]), converting(reshaped));
+    store_in_v2(&server, &old, &new, Some(&webhook));
+    let is_stored = || server.request("GET", &path("v2", ""), None).status == 200;
+    server.in_the_end("v2 is served", is_stored);
+    for name in ["kept", "withdrawn", "shared", "disowned"] {
+        assert_eq!(apply(&server, "v1", name, "git", json!({"id": "1", "colour": "red"})).status, 201);
+    }
+    assert_eq!(apply(&server, "v1", "shared", "helm", json!({"weight": "2"})).status, 200);
+    assert_eq!(apply(&server, "v1", "disk", "git", json!({"disk": [{"size": "1", "class": "ssd"}]})).status, 201);
+    let trimmed = json!({"status": {"storedVersions": ["v2"]}});
+    assert_eq!(server.request("PATCH", &format!("{CRD}/status"), Some(&trimmed)).status, 200);
+    change_versions(&server, |versions| drop(versions.remove(0)));
+    server.in_the_end("v1 is gone", || server.request("GET", &path("v1", ""), None).status == 404);
+
+    let applied = |name: &str, spec: Value| {
+        let reply = apply(&server, "v2", name, "git", spec);
+        assert_eq!(reply.status, 200, "{name}: {}", reply.text());
+        reply.json()["spec"].take()
+    };
+    let refusal = |name: &str| {
+        server.request("PATCH", &path("v2", name), Some(&json!({"metadata": {"labels": {"seen": "yes"}}})));
+        let reply = apply(&server, "v2", name, "git", json!({"id": "1"}));
+        assert!(reply.status == 400 && reply.text().contains("withdraws .spec.color"), "{name}: {}", reply.text());
+        reply.json()["message"].as_str().expect("a message").to_owned()
+    };
+    assert_eq!(applied("disk", json!({"disk": {"size": "1"}}))["disk"], json!({"size": "1"}));
+    refusal("withdrawn");
+    refusal("shared");
+    for name in ["kept", "withdrawn", "shared"] {
+        applied(name, json!({"id": "1", "color": "red"}));
+        let spec = applied(name, json!({"id": "1"}));
+        assert_eq!((spec.get("color"), spec.get("mass").is_some()), (None, name == "shared"), "{name}");
+    }
+    let message = refusal("disowned");
+    let (_, patch) = message.rsplit_once(": ").expect("a patch");
+    let reply = send(server.port(), "PATCH", &path("v2", "disowned"), "application/json-patch+json", patch.as_bytes());
+    assert_eq!(reply.expect("a reply").status, 200);
+    assert_eq!(applied("disowned", json!({"id": "1"}))["color"], "red");
+}

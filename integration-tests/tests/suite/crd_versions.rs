@@ -1,5 +1,7 @@
 //! Storage of custom resources that are served in several versions or whose schema changes.
 
+use std::collections::BTreeMap;
+
 use integration_tests::{Server, crd, send};
 use serde_json::{Value, json};
 
@@ -82,9 +84,10 @@ fn a_write_that_changes_nothing_is_spared_only_if_the_store_has_the_same() {
     create(&server, "v2", "a", json!({"title": "t"}));
     check("v1", "a", true, "v1's default was not stored yet");
     check("v1", "a", false, "now it is");
-    check("v2", "a", true, "v2 does not know what is stored");
-    check("v2", "a", false, "now it knows all of it");
-    check("v1", "a", true, "the default again");
+    check("v2", "a", false, "v2 keeps what it does not know");
+    check("v1", "a", false, "so it is still there");
+    create(&server, "v2", "c", json!({"title": "t"}));
+    check("v2", "c", false, "a default that v2 hides is no reason to write");
 
     create(&server, "v1", "b", json!({"title": "t"}));
     check("v1", "b", false, "stored with its default");
@@ -124,4 +127,185 @@ fn versions_without_a_status_subresource_own_the_status_they_set() {
     };
     assert!(!owned("v1"), "its status is written through the subresource alone");
     assert!(owned("v2"));
+}
+
+fn apply(server: &Server, version: &str, name: &str, manager: &str, content: Value) {
+    let mut object = content;
+    (object["apiVersion"], object["kind"]) = (format!("{GROUP}/{version}").into(), "Map".into());
+    object["metadata"] = json!({"name": name});
+    let subresource = if object.get("status").is_some() { "/status" } else { "" };
+    let path = format!("{}{subresource}?fieldManager={manager}", path(version, name));
+    let reply = send(server.port(), "PATCH", &path, "application/apply-patch+yaml", object.to_string().as_bytes());
+    let reply = reply.expect("a reply");
+    assert!(reply.status < 300, "{manager} applies {object}: {}", reply.text());
+}
+
+/// Builds a version with both subresources. v2 is the storage version.
+fn version_with(name: &str, spec: Value) -> Value {
+    let (number, mut schema) = (json!({"type": "integer"}), crd::spec_schema(spec));
+    schema["properties"]["spec"]["properties"]["replicas"] = number.clone();
+    schema["properties"]["status"] = json!({"type": "object", "properties": {"seen": number, "replicas": number}});
+    let mut version = crd::version(name, name == "v2", schema);
+    let scale = json!({"specReplicasPath": ".spec.replicas", "statusReplicasPath": ".status.replicas"});
+    version["subresources"] = json!({"status": {}, "scale": scale});
+    version
+}
+
+fn start_with(versions: &[Value]) -> Server {
+    let server = Server::start();
+    server.made(DEFINITIONS, crd::definition(&format!("maps.{GROUP}"), "Map", "Namespaced", versions));
+    server
+}
+
+fn remove_v1(server: &Server, rest: &[Value]) {
+    let change = json!({"spec": {"versions": rest}});
+    assert_eq!(server.request("PATCH", &format!("{DEFINITIONS}/maps.{GROUP}"), Some(&change)).status, 200);
+    server.in_the_end("v1 is gone", || server.request("GET", &path("v1", ""), None).status == 404);
+}
+
+fn stored(server: &Server, name: &str) -> Value {
+    server.request("GET", &path("v2", name), None).json()
+}
+
+/// Each version's fields. `git` applies those before `d`, and `helm` the others.
+const FIELDS: [(&str, &str); 3] = [("v1", "abde"), ("v2", "abcdef"), ("v3", "bcef")];
+
+/// What one object's spec must be, apart from its replicas.
+struct Model {
+    name: String,
+    spec: BTreeMap<char, u64>,
+    seed: u64,
+    history: Vec<String>,
+}
+
+impl Model {
+    fn below(&mut self, limit: usize) -> usize {
+        self.seed = self.seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        (self.seed >> 33) as usize % limit
+    }
+
+    /// Makes one write through one of these versions, and checks its result.
+    fn step(&mut self, server: &Server, versions: &[(&str, &str)]) {
+        let (version, fields) = versions[self.below(versions.len())];
+        let (path, mark) = (path(version, &self.name), self.history.len());
+        let write = |method: &str, subresource: &str, body: Value| {
+            let reply = server.request(method, &format!("{path}{subresource}"), Some(&body));
+            assert_eq!(reply.status, 200, "{}", reply.text());
+            format!("{method} {version}{subresource} {body}")
+        };
+        let step = match self.below(8) {
+            0 => write("PATCH", "", json!({"metadata": {"labels": {"step": mark.to_string()}}})),
+            1 => write("PATCH", "/status", json!({"status": {"seen": mark}})),
+            2 => write("PATCH", "/scale", json!({"spec": {"replicas": 1}})),
+            3 => {
+                let mut object = server.request("GET", &path, None).json();
+                object["metadata"]["annotations"] = json!({"step": mark.to_string()});
+                write("PUT", "", object)
+            }
+            _ => self.apply(server, version, fields),
+        };
+        self.history.push(step);
+        let mut expected = json!(self.spec);
+        expected["replicas"] = 1.into();
+        assert_eq!(stored(server, &self.name)["spec"], expected, "{}: {:#?}", self.name, self.history);
+    }
+
+    fn apply(&mut self, server: &Server, version: &str, fields: &str) -> String {
+        let (manager, own) = [("git", "abc"), ("helm", "def")][self.below(2)];
+        let shown = |spec: &BTreeMap<char, u64>| {
+            let mut spec = spec.clone();
+            spec.retain(|field, _| fields.contains(*field));
+            spec
+        };
+        let before = shown(&self.spec);
+        let mut applied = before.clone();
+        applied.retain(|field, _| own.contains(*field));
+        // Many applies repeat what their version shows.
+        for field in own.chars().filter(|field| fields.contains(*field)) {
+            match self.below(6) {
+                0 => applied.remove(&field),
+                1 | 2 => applied.insert(field, self.below(2) as u64),
+                _ => None,
+            };
+        }
+        apply(server, version, &self.name, manager, json!({"spec": applied}));
+        self.spec.retain(|field, _| !own.contains(*field));
+        self.spec.extend(&applied);
+        if shown(&self.spec) != before {
+            self.spec = shown(&self.spec);
+        }
+        format!("{manager} applies {applied:?} in {version}")
+    }
+}
+
+#[test]
+fn writes_keep_hidden_fields_and_remove_withdrawn_ones() {
+    let versions = FIELDS.map(|(name, fields)| {
+        version_with(name, fields.chars().map(|field| (field.to_string(), json!({"type": "integer"}))).collect())
+    });
+    let server = start_with(&versions);
+    let model = |seed| Model { name: format!("seed-{seed}"), spec: BTreeMap::new(), seed, history: Vec::new() };
+    let mut models: Vec<Model> = (0..24).map(model).collect();
+    for model in &mut models {
+        create(&server, "v1", &model.name, json!({"replicas": 1}));
+        (0..12).for_each(|_| model.step(&server, &FIELDS));
+    }
+    remove_v1(&server, &versions[1..]);
+    for model in &mut models {
+        (0..8).for_each(|_| model.step(&server, &FIELDS[1..]));
+    }
+}
+
+#[test]
+fn hidden_parts_of_nested_values() {
+    let text = json!({"type": "string"});
+    let object = |fields: Value| json!({"type": "object", "properties": fields});
+    let list = |fields: Value| json!({"type": "array", "items": object(fields)});
+    let old = json!({"ports": list(json!({"name": text})), "mode": {"type": "string", "default": "old"}});
+    let backup = object(json!({"to": text, "every": {"type": "string", "default": "day"}}));
+    let new = json!({"ports": list(json!({"name": text, "protocol": text})), "backup": backup, "note": text});
+    let server = start_with(&[version_with("v1", old), version_with("v2", new)]);
+    let ports = json!([{"name": "dns", "protocol": "UDP"}]);
+    apply(&server, "v2", "a", "git", json!({"spec": {"ports": ports, "backup": {"to": "s3"}}}));
+    apply(&server, "v2", "a", "helm", json!({"spec": {"note": "kept"}}));
+    let before = stored(&server, "a")["spec"].take();
+    patch(&server, "v1", "a", &json!({"metadata": {"labels": {"a": "b"}}}));
+    assert_eq!(stored(&server, "a")["spec"], before, "a default of v1 is no change");
+    apply(&server, "v1", "a", "git", json!({"spec": {"ports": [{"name": "dns"}]}}));
+    assert_eq!(stored(&server, "a")["spec"], json!({"ports": [{"name": "dns"}], "note": "kept"}));
+}
+
+#[test]
+fn applied_field_that_its_version_hides_is_a_change() {
+    let open = json!({"limits": {"type": "object"}});
+    let declared = json!({"limits": {"type": "object", "properties": {"cpu": {"type": "string"}}}});
+    let server = start_with(&[version_with("v1", open), version_with("v2", declared)]);
+    for cpu in ["1", "2"] {
+        apply(&server, "v1", "a", "git", json!({"spec": {"limits": {"cpu": cpu}}}));
+        assert_eq!(stored(&server, "a")["spec"]["limits"]["cpu"], cpu);
+    }
+}
+
+#[test]
+fn ignored_part_of_a_write_takes_no_ownership() {
+    let server = start_with(&[version_with("v1", json!({})), version_with("v2", json!({}))]);
+    create(&server, "v2", "a", json!({}));
+    apply(&server, "v1", "a", "operator", json!({"status": {"seen": 1, "replicas": 1}}));
+    patch(&server, "v2", "a", &json!({"spec": {"replicas": 2}, "status": {"seen": null}}));
+    apply(&server, "v1", "a", "operator", json!({"status": {"replicas": 1}}));
+    assert_eq!(stored(&server, "a")["status"], json!({"replicas": 1}));
+}
+
+#[test]
+fn value_of_another_type_erases_no_managers() {
+    let text = json!({"type": "string"});
+    let with = |size: Value| json!({"size": size, "note": text});
+    let (old, new) = (with(json!({"type": "integer"})), with(json!({"x-kubernetes-int-or-string": true})));
+    let server = start_with(&[version_with("v1", old), version_with("v2", new)]);
+    apply(&server, "v1", "a", "git", json!({"spec": {"replicas": 1, "note": "withdrawn"}}));
+    for size in [json!("big"), json!(1)] {
+        patch(&server, "v2", "a", &json!({"spec": {"size": size}}));
+    }
+    apply(&server, "v1", "a", "git", json!({"spec": {"replicas": 1}}));
+    assert_eq!(stored(&server, "a")["spec"], json!({"replicas": 1, "size": 1}));
 }

@@ -73,7 +73,7 @@ changes! {
     CELCheckedArguments: 37, // of lists.range, indexOf, lastIndexOf, or and orValue
     CELIncludes: 37, // in every expression, for lists of any length
     CELQuotedFields: 37, // a.`b-c`
-    CELSetsByValue: 37, // and a repeated item stands for no other
+    CELSetsByValue: 37,
     CELStringCosts: 37, // of startsWith, endsWith and the global matches
     CELTypedOptionals: 37, // an optional oldSelf keeps its schema
     CRDColumns: 37, // scope, versions and more
@@ -86,7 +86,7 @@ changes! {
     DeclarativeObjectMeta: 37, // errors in owner references and managed fields are worded anew
     LatencyMetrics: 37, // of lists from the store, and of watch events
     ListErrorNamesCause: 37, // a list's error names its first unreadable object
-    ManagedFieldsAlwaysKept: 37, // also if an object does not fit the schema of a manager
+    ManagedFieldsAlwaysKept: 37, // also if a client sends an entry of an unknown version
     MigrationByMergePatch: 37, // so the migrator need not be allowed to create
     MigrationProgress: 37, // a migration's conditions count its objects
     MoreHeaderLines: 37, // 16,384, for users in many groups

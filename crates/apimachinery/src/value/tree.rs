@@ -225,7 +225,7 @@ impl Value {
     }
 
     /// Returns whether two values are equal, comparing numbers numerically.
-    pub(crate) fn json_eq(&self, other: &Value) -> bool {
+    pub fn json_eq(&self, other: &Value) -> bool {
         match (self, other) {
             (Value::Int(a), Value::Int(b)) => a == b,
             (Value::Int(_) | Value::Float(_), Value::Int(_) | Value::Float(_)) => self.as_f64() == other.as_f64(),

@@ -1,4 +1,5 @@
-//! `--migrate-custom-resources`: migrates each CRD whose `status.storedVersions` has more than its storage version.
+//! `--migrate-custom-resources`: migrates each CRD whose `status.storedVersions` has more than its storage version,
+//! or that retires a version.
 //!
 //! The CRD's status is the only state, so a migration resumes after a restart. It needs no StorageVersionMigration,
 //! whose API and role are off by default before 1.37.
@@ -142,6 +143,7 @@ struct Migration<'a> {
     /// The version of a late write, until the status has it.
     late: Option<Str>,
     versions_without_webhook: Vec<Str>,
+    has_removed_version: bool,
 }
 
 async fn sync(migrator: &Migrator, name: &Str) -> Result<Outcome, Status> {
@@ -154,17 +156,18 @@ async fn sync(migrator: &Migrator, name: &Str) -> Result<Outcome, Status> {
     };
     let definition = offload::once(object.json_len(), || shared.definitions.decode(&object.json()))?;
     let Some(storage) = definition::storage_version(&definition).map(Str::from) else { return Ok(Outcome::Done) };
-    let (late, versions_without_webhook) = {
+    let (late, versions_without_webhook, has_removed_version) = {
         let mut all = lock(late_writes);
         let own = all.entry(name.clone()).or_default();
-        (own.take(), own.versions_without_webhook(&definition))
+        (own.take(), own.versions_without_webhook(&definition), own.has_removed_version(&definition))
     };
     if Meta::of(&definition).is_terminating() {
         return Ok(Outcome::Done);
     }
     drop(turn);
     let client = shared.client().acting_as(User::loopback(), NAME);
-    let mut migration = Migration { shared, turns, client, definition, storage, late, versions_without_webhook };
+    let mut migration =
+        Migration { shared, turns, client, definition, storage, late, versions_without_webhook, has_removed_version };
     if migration.is_due() || migration.is_changed() && migration.has_unserved_managers().await? {
         if let Some(pause) = migration.run().await? {
             return Ok(Outcome::After(pause));
@@ -193,10 +196,12 @@ impl Migration<'_> {
         self.reason().is_some_and(|reason| reason != SUCCEEDED)
     }
 
-    /// Returns whether the CRD has a condition of an earlier or unknown generation.
+    /// Returns whether the CRD has a condition of an earlier or unknown generation, or has retired a version without one.
     fn is_changed(&self) -> bool {
-        let current = Some(Meta::of(&self.definition).generation());
-        self.condition().is_some_and(|found| found.get("observedGeneration").and_then(Value::as_i64) != current)
+        let Some(condition) = self.condition() else {
+            return self.has_removed_version || !items(&self.definition, &["spec", "versions"]).iter().all(is_served);
+        };
+        condition.get("observedGeneration").and_then(Value::as_i64) != Some(Meta::of(&self.definition).generation())
     }
 
     /// Returns whether an object has a manager in a version that is no longer served. It calls no webhook.

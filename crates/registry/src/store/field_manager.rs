@@ -40,8 +40,7 @@ use crate::{
 #[derive(Default)]
 struct Siblings<'a> {
     rows: &'a [Resource],
-    subresource: &'a str,
-    is_migrated: bool,
+    is_of_crd: bool,
     answers: &'a [Answer],
     asked: RefCell<Option<Question>>,
 }
@@ -62,7 +61,11 @@ const UNSERVED: ConvertError = ConvertError(Str::new_static("a version that is n
 /// The maximum number of remote conversions per write.
 const MAX_QUESTIONS: usize = 64;
 
-impl Siblings<'_> {
+impl<'a> Siblings<'a> {
+    fn of(registry: &'a Registry, answers: &'a [Answer]) -> Self {
+        Siblings { rows: registry.versions(), is_of_crd: registry.row.is_of_crd(), answers, asked: RefCell::default() }
+    }
+
     fn row(&self, version: &str) -> Option<&Resource> {
         self.rows.iter().find(|row| row.api_version() == version)
     }
@@ -73,17 +76,13 @@ impl Versions for Siblings<'_> {
         self.row(version).map(|row| &*row.schema)
     }
 
-    fn is_migrated(&self) -> bool {
-        self.is_migrated
+    fn is_of_crd(&self) -> bool {
+        self.is_of_crd
     }
 
     fn is_storage_version(&self, version: &str) -> bool {
-        self.row(version).is_some_and(Resource::is_storage_version)
-    }
-
-    /// For a custom resource, upstream knows only those of the status in other versions.
-    fn resets_in(&self, version: &str) -> bool {
-        self.row(version).is_none_or(|row| !row.is_of_crd() || row.subresource(self.subresource).is_some())
+        // A resource with one version has no siblings.
+        self.row(version).is_none_or(Resource::is_storage_version)
     }
 
     fn convert(&self, object: &Value, from: &str, to: &str) -> Result<Value, ConvertError> {
@@ -124,16 +123,10 @@ fn as_typed(row: &Resource, object: Value) -> Value {
 }
 
 /// Reruns a function until it has all the remote conversions it needs.
-async fn with_answers<T>(registry: &Registry, subresource: &str, mut run: impl FnMut(&Siblings<'_>) -> T) -> T {
+async fn with_answers<T>(registry: &Registry, mut run: impl FnMut(&Siblings<'_>) -> T) -> T {
     let mut answers: Vec<Answer> = Vec::new();
     loop {
-        let siblings = Siblings {
-            rows: registry.versions(),
-            subresource,
-            is_migrated: registry.lister().is_migrated.load(SeqCst),
-            answers: &answers,
-            asked: RefCell::default(),
-        };
+        let siblings = Siblings::of(registry, &answers);
         let result = run(&siblings);
         let Some(question) = siblings.asked.into_inner() else { return result };
         if answers.len() == MAX_QUESTIONS {
@@ -198,7 +191,7 @@ pub(crate) async fn track(
         }
         schema::raw::clear_rewritten(&mut written, old);
     }
-    let tracked = with_answers(registry, write.subresource, |siblings| {
+    let tracked = with_answers(registry, |siblings| {
         let mut tracked = written.clone();
         with_write(row, siblings, manager, write.subresource, |w| {
             apply::track_update(old, &mut tracked, &row.schema, w);
@@ -213,6 +206,18 @@ pub(crate) async fn track(
             new.remove_at(&["metadata", "managedFields"]);
         }
     }
+}
+
+/// Returns the spec of `stored` without the fields that an apply withdraws, although its version does not show them.
+pub(super) fn spec_without_withdrawn(
+    write: &Write<'_>,
+    registry: &Registry,
+    stored: &Value,
+    (new, old): (&Value, &Value),
+) -> Option<Value> {
+    with_write(write.row, &Siblings::of(registry, &[]), &write.options.field_manager, write.subresource, |w| {
+        apply::spec_without_withdrawn(stored, (new, old), &registry.row.schema, w)
+    })
 }
 
 /// Records the managed fields of a virtual object (a review), which is returned but not stored.
@@ -389,7 +394,7 @@ impl<'a> Apply<'a> {
                 (apply::apply_with_warnings(current, config, schema, write, force, &mut warnings), warnings)
             })
         };
-        let (merged, of_last_run) = with_answers(self.registry, self.subresource, merge).await;
+        let (merged, of_last_run) = with_answers(self.registry, merge).await;
         warnings.extend(of_last_run);
         merged.map_err(refuse)
     }

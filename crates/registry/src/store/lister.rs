@@ -56,8 +56,6 @@ pub struct Lister {
     pub(super) conversion_calls: Arc<ConversionCalls>,
     /// See [`Lister::is_outdated`].
     is_outdated: AtomicBool,
-    /// See [`Lister::set_migrated`].
-    pub(super) is_migrated: AtomicBool,
     pub(super) expiry: OnceLock<Expiry>,
     /// Keeps the store's series until the lister is stopped. An old copy of a resource table may hold it for much longer.
     series: Mutex<Option<Owner>>,
@@ -67,8 +65,7 @@ pub struct Lister {
 
 thread_safe::prove! {
     Lister {
-        row, store, cache, form, settings, prefix, versions, conversion_calls, is_outdated, is_migrated, expiry, series,
-        backend
+        row, store, cache, form, settings, prefix, versions, conversion_calls, is_outdated, expiry, series, backend
     }
 }
 
@@ -127,7 +124,6 @@ impl Lister {
             versions: if versions.len() > 1 { versions } else { Vec::new() },
             conversion_calls: Arc::default(),
             is_outdated: AtomicBool::new(false),
-            is_migrated: AtomicBool::new(false),
             expiry: OnceLock::new(),
             backend: Arc::new(Stored),
         })
@@ -156,7 +152,6 @@ impl Lister {
             versions: if versions.len() > 1 { versions.to_vec() } else { Vec::new() },
             conversion_calls: Arc::default(),
             is_outdated: AtomicBool::new(false),
-            is_migrated: AtomicBool::new(false),
             expiry: OnceLock::new(),
             series: Mutex::default(),
             backend: Arc::new(Adapter(external)),
@@ -175,7 +170,6 @@ impl Lister {
             versions: self.versions.clone(),
             conversion_calls: Arc::default(),
             is_outdated: AtomicBool::new(false),
-            is_migrated: AtomicBool::new(false),
             expiry: OnceLock::new(),
             series: Mutex::default(),
             backend: Arc::new(Adapter(external)),
@@ -328,12 +322,6 @@ impl Lister {
     /// Returns whether the lister has been replaced or stopped. It would prune the fields that a new schema adds.
     pub fn is_outdated(&self) -> bool {
         self.is_outdated.load(SeqCst)
-    }
-
-    /// Sets whether a migration may have rewritten the objects, which field management then
-    /// [allows for](apimachinery::patch::apply::Versions::is_migrated).
-    pub fn set_migrated(&self, is_migrated: bool) {
-        self.is_migrated.store(is_migrated, SeqCst);
     }
 
     /// Returns the rows of all versions; empty if there is only one.

@@ -15,6 +15,7 @@ mod expiry;
 pub mod external;
 pub mod field_manager;
 mod guaranteed_update;
+mod hidden_spec;
 mod internal_writes;
 mod lister;
 mod listers;

@@ -279,6 +279,11 @@ impl Registry {
             .map_err(|error| write.audit.client_error(error))?;
         // What deletes a custom resource is never stored, so the client gets it back with all of its version's fields.
         let unconverted = (metadata::is_deleting(old) && write.row.is_of_crd()).then(|| to_store.clone());
+        if let Some(whole) = self.with_hidden_spec(write, change, (&to_store, old), &current.value)
+            && !self.lacks_only_defaults(write, subject, (&to_store, old), current).await?
+        {
+            to_store = whole;
+        }
         let (stored, new) = self.to_be_stored(write.row, to_store).await?;
         traces::event("Encode succeeded", |a| a.int("len", stored.len()));
         if metadata::is_deleting(&current.value) && !metadata::has_finalizers(&new) && self.finishes_deletion(&new) {
@@ -309,6 +314,21 @@ impl Registry {
             traces::event("Transaction committed", |_| {});
             self.written(key, &stored, committed, false)
         })
+    }
+
+    /// Returns whether a write changes nothing, and its version hides only defaults that the store does not have either.
+    async fn lacks_only_defaults(
+        &self,
+        write: &Write<'_>,
+        subject: Subject<'_>,
+        (new, old): (&Value, &Value),
+        current: &Current,
+    ) -> Result<bool, Status> {
+        if !metadata::unchanged(new, old) {
+            return Ok(false);
+        }
+        let (stored, read) = self.to_be_stored(write.row, new.clone()).await?;
+        Ok(self.same_as_stored(&read, current, &stored) && self.backend.holds(self, subject, current, &stored).await?)
     }
 
     /// Builds the result of a write that leaves the revision unchanged.

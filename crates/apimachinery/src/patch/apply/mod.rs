@@ -26,6 +26,7 @@ mod types;
 mod updater;
 mod validate;
 mod whole;
+mod withdrawn;
 
 pub use field_set::{FieldSet, FieldSetError};
 pub use managers::ManagedFieldsError;
@@ -37,6 +38,7 @@ pub use scale::Scale;
 pub use times::{Compared, keep_times};
 use types::Type;
 use updater::{Conflict, Failure, Updater};
+pub use withdrawn::spec_without_withdrawn;
 
 #[allow(deprecated, reason = "released")]
 pub use crate::compat::manager_name;
@@ -52,8 +54,8 @@ pub const MAX_MANAGER: usize = 128;
 
 /// Schemas and conversions for the other versions of a kind.
 pub trait Versions {
-    /// Returns the schema of a version (`apps/v1`), or none if it is no longer served, in which case its entries are
-    /// dropped.
+    /// Returns the schema of a version (`apps/v1`), or none if it no longer exists. Its entries are then dropped,
+    /// unless it was a CRD's.
     fn schema(&self, version: &str) -> Option<&Schema>;
     /// Converts an object from version `from` to version `to`, both of which have a schema.
     ///
@@ -67,14 +69,14 @@ pub trait Versions {
         false
     }
 
-    /// Returns whether a migration may have moved the objects' managers, or stored defaults that their versions lack.
-    /// An entry then holds whatever fields its version lacks, and outlasts that version. Differs: upstream fails such an
-    /// apply, and drops such entries.
-    fn is_migrated(&self) -> bool {
+    /// Returns whether a CRD defines the versions, which may then differ in their fields, and come and go. An entry holds
+    /// whatever fields its version lacks, and outlasts that version. Differs: upstream fails such an apply, and drops
+    /// such entries.
+    fn is_of_crd(&self) -> bool {
         false
     }
 
-    /// Returns whether a migration moves managers to this version.
+    /// Returns whether objects are stored in this version, which must exist.
     fn is_storage_version(&self, _version: &str) -> bool {
         false
     }
@@ -82,11 +84,6 @@ pub trait Versions {
     /// Returns whether clients may still write in a version, so that [`MovedManagers`] leaves its entries there.
     fn has_clients(&self, _version: &str) -> bool {
         false
-    }
-
-    /// Returns whether the write's [`ResetFields`] also hold for the managers of another version than the request's.
-    fn resets_in(&self, _version: &str) -> bool {
-        true
     }
 
     /// Returns the live object without the enum variants that a configuration replaces, if there are any.
@@ -248,6 +245,9 @@ pub fn apply_with_warnings(
         Failure::Mismatch { version, message } => {
             warnings.extend(mismatch::warning(live, &version, &job.version()));
             ApplyError::Internal(message)
+        }
+        Failure::Renamed { version, fields } => {
+            ApplyError::BadRequest(mismatch::renamed(live, &fields, &version, &job.version()))
         }
         Failure::Other(message) => unfit_live().unwrap_or(ApplyError::Internal(message)),
     })?;
@@ -411,9 +411,7 @@ fn track(
             set_managers(new, managers);
             managers::reuse_stored(new, live);
         }
-        // This does not pass by itself, and the other version's entries would make later applies fail too.
-        Err(Failure::Mismatch { .. }) if !Change::ManagedFieldsAlwaysKept.applies() => drop(take_managers(new)),
-        // The objects cannot be compared, as when a conversion webhook is down. Differs: v1.36.2 drops all managers.
+        // The objects cannot be compared, as when a conversion webhook is down. Differs: v1.36 drops all managers.
         Err(_) => keep(new),
     }
 }

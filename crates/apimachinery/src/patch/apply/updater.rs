@@ -1,6 +1,7 @@
 //! Updates the managers' field sets on update and apply, and determines which fields an applier gives up.
 
 mod migrated;
+mod removed;
 
 use std::collections::{BTreeSet, HashMap, HashSet, hash_map};
 
@@ -42,6 +43,11 @@ pub(super) enum Failure {
     Mismatch {
         version: Str,
         message: String,
+    },
+    /// The apply omits these fields, which its manager may have set under other names in a version that is gone.
+    Renamed {
+        version: Str,
+        fields: FieldSet,
     },
     Other(String),
 }
@@ -117,13 +123,13 @@ impl<'a> Updater<'a> {
     /// Returns the type that the object must fit in a version; none if the version no longer exists.
     fn at(&self, version: &str) -> Option<Type<'a>> {
         let ty = self.declared_at(version)?;
-        Some(if version != self.version && self.versions.is_migrated() { ty.preserving() } else { ty })
+        Some(if version != self.version && self.versions.is_of_crd() { ty.preserving() } else { ty })
     }
 
     fn declared_at(&self, version: &str) -> Option<Type<'a>> {
         // As in upstream, versions of another group are unknown here (Events have two groups).
         match version {
-            _ if version == self.version => Some(self.ty()),
+            _ if self.stand_in(version) == self.version => Some(self.ty()),
             _ if group(version) == group(self.version) => self.versions.schema(version).map(Type::root),
             _ => None,
         }
@@ -131,13 +137,13 @@ impl<'a> Updater<'a> {
 
     /// Converts an object to another version; none if the version no longer exists.
     fn convert(&self, object: &Versioned, version: &str) -> Result<Option<Versioned>, Failure> {
-        if object.version == version {
-            return Ok(Some(object.clone()));
+        let (from, to) = (self.stand_in(&object.version), self.stand_in(version));
+        if from == to {
+            return Ok(Some(Versioned { value: object.value.clone(), version: version.into() }));
         }
         let Some(ty) = self.at(version) else { return Ok(None) };
-        let mut value =
-            self.versions.convert(&object.value, &object.version, version).map_err(|why| why.to_string())?;
-        if version == self.version && self.versions.is_migrated() {
+        let mut value = self.versions.convert(&object.value, from, to).map_err(|why| why.to_string())?;
+        if to == self.version && self.versions.is_of_crd() {
             schema::prune(self.schema, &mut value);
         }
         // Built-in conversions always yield valid objects.
@@ -173,17 +179,10 @@ impl<'a> Updater<'a> {
         managers.0.iter().all(fits)
     }
 
-    /// Reconciles all sets with the current types, dropping entries of removed versions. `changed` holds the fields
+    /// Reconciles all sets with the current types, dropping entries of unknown versions. `changed` holds the fields
     /// that the write changes, if they are known already.
-    fn reconcile(&self, managers: &mut Managers, changed: Option<&FieldSet>) {
-        let is_removed = |entry: &Entry| self.declared_at(&entry.version).is_none();
-        if self.versions.is_migrated() && managers.0.iter().any(is_removed) {
-            for entry in managers.0.iter_mut().filter(|entry| is_removed(entry)) {
-                entry.set = declared_fields(&entry.set, self.ty());
-                entry.version = self.version.into();
-            }
-            managers.merge_repeated();
-        }
+    fn reconcile(&self, live: &Value, managers: &mut Managers, changed: Option<&FieldSet>) {
+        self.adopt_removed(live, managers);
         managers.0.retain_mut(|entry| match self.declared_at(&entry.version) {
             Some(ty) => {
                 entry.set = reconcile(&entry.set, ty, changed.filter(|_| entry.version == self.version));
@@ -225,8 +224,9 @@ impl<'a> Updater<'a> {
                 Some(&own)
             } else {
                 if let hash_map::Entry::Vacant(free) = changes.entry(entry.version.clone()) {
-                    let reset = if self.versions.resets_in(&entry.version) { self.reset } else { &ResetFields::None };
-                    free.insert(self.compare_in(old, new, &entry.version)?.map(|found| found.claimed(reset, claim)));
+                    // Differs: upstream lets what a custom resource's endpoint ignores take fields from other versions.
+                    let found = self.compare_in(old, new, &entry.version)?;
+                    free.insert(found.map(|found| found.claimed(self.reset, claim)));
                 }
                 changes[&entry.version].as_ref()
             };
@@ -336,7 +336,7 @@ impl<'a> Updater<'a> {
     ) -> Result<FieldSet, Failure> {
         let found = self.compare(old, new)?;
         let changed = found.set.union(&found.removed);
-        self.reconcile(managers, Some(&changed));
+        self.reconcile(old, managers, Some(&changed));
         let set = self.update((old, new), &found, managers, Some(writer), Claim::Forced)?;
         if let Some(own) = managers.0.iter_mut().find(|entry| entry.same_manager(writer)) {
             // A client's own managedFields may claim fields that have no owner.
@@ -357,7 +357,7 @@ impl<'a> Updater<'a> {
         mut applier: Entry,
         force: bool,
     ) -> Result<Option<Value>, Failure> {
-        self.reconcile(managers, None);
+        self.reconcile(live, managers, None);
         let switched = self.versions.without_replaced_variants(live, config, self.version);
         let merged = merge(switched.as_ref().unwrap_or(live), config, self.ty())
             .map_err(|e| format!("failed to merge config: {e}"))?;
@@ -366,6 +366,7 @@ impl<'a> Updater<'a> {
         if managers.0.iter().any(|e| e.same_manager(&applier)) || !super::strip_set(&applier.set).is_empty() {
             self.check_versions(live, managers)?;
         }
+        self.check_renamed(live, managers, &applier)?;
         let mut last = None;
         match managers.0.iter_mut().find(|e| e.same_manager(&applier)) {
             Some(before) => last = Some(std::mem::replace(before, applier.clone())),
@@ -373,7 +374,8 @@ impl<'a> Updater<'a> {
         }
         // An applier usually sends the same fields as last time.
         let (is_here, is_whole) = (|entry: &Entry| entry.version == self.version, self.versions.needs_whole_objects());
-        let keeps_all = (is_whole || managers.0.iter().all(is_here))
+        let are_all_here = managers.0.iter().all(is_here);
+        let keeps_all = (is_whole || are_all_here)
             && last.as_ref().is_some_and(|last| is_here(last) && last.set.difference(&applier.set).is_empty());
         let last = last.filter(|_| !keeps_all);
         let new = match &last {
@@ -381,7 +383,9 @@ impl<'a> Updater<'a> {
                 let (managers, last) = self.translated(live, managers, last);
                 self.prune(&merged, &managers, &last)
             }
-            Some(last) if self.versions.is_migrated() => self.prune_migrated(&merged, config, managers, last),
+            Some(last) if self.versions.is_of_crd() && !(are_all_here && is_here(last)) => {
+                self.prune_across_versions(&merged, config, managers, last)
+            }
             Some(last) => self.prune(&merged, managers, last),
             None => Ok(merged),
         };
@@ -397,7 +401,9 @@ impl<'a> Updater<'a> {
             None => Claim::Set,
         };
         let mut changes = self.compare(live, &new)?;
-        if self.versions.is_migrated() && !changes.set.is_empty() {
+        let is_taken =
+            |e: &Entry| is_here(e) && !e.same_manager(&applier) && !e.set.intersection(&changes.set).is_empty();
+        if self.versions.is_of_crd() && managers.0.iter().any(is_taken) {
             changes.set = changes.set.difference(&self.added_zeros(live, &new)?);
         }
         self.update((live, &new), &changes, managers, Some(&applier), claim)?;

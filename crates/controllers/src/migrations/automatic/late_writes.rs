@@ -59,6 +59,11 @@ impl LateWrites {
         }
         self.needs_webhook.iter().filter(|(_, needs)| !**needs).map(|(name, _)| name.clone()).collect()
     }
+
+    /// Returns whether the states noted so far have had more versions than this one, the last of them.
+    pub(super) fn has_removed_version(&self, definition: &Value) -> bool {
+        self.needs_webhook.len() > items(definition, &["spec", "versions"]).len()
+    }
 }
 
 /// Returns `None` if the cache stops or the store fails.

@@ -1,4 +1,4 @@
-//! Prunes the apply of a migrated custom resource, wherever the migration has left its managers.
+//! Prunes the apply of a custom resource whose managers are in several versions, as a migration leaves them.
 //!
 //! Upstream prunes in each manager's version. There a map may be atomic, and on the way a webhook may refuse the
 //! incomplete object, or omit an applied zero.
@@ -7,7 +7,7 @@ use super::{Entry, Failure, FieldSet, Managers, Updater, compare, merge};
 use crate::{Map, Value};
 
 impl Updater<'_> {
-    pub(super) fn prune_migrated(
+    pub(super) fn prune_across_versions(
         &self,
         merged: &Value,
         config: &Value,

@@ -1,0 +1,59 @@
+//! Keeps the part of a custom resource's spec that the version of a write lacks, unless the write changes the rest.
+//!
+//! Differs: upstream erases that part, even in a write of a label or of the status. A changed spec gets nothing back,
+//! since nobody has validated the two parts together.
+
+use apimachinery::{Value, schema};
+
+use super::{Change, Registry, Write, field_manager};
+use crate::resource::Converter;
+
+impl Registry {
+    /// Returns `new` with the whole spec of `stored`, or `None` if it is to be stored as it is. `old` is `stored` in the
+    /// request's version. The conversion to the storage version prunes the result.
+    pub(super) fn with_hidden_spec(
+        &self,
+        write: &Write<'_>,
+        change: &dyn Change,
+        (new, old): (&Value, &Value),
+        stored: &Value,
+    ) -> Option<Value> {
+        let row = write.row;
+        let is_renamed = row.is_of_crd() && matches!(row.conversion, Some(Converter::Rule(_)));
+        if !is_renamed || row.is_storage_version() || have_same_spec(stored, old) {
+            return None;
+        }
+        // Admission may have added fields of other versions, without seeing their stored values.
+        let mut visible = new.clone();
+        schema::prune_converted(&row.schema, &mut visible);
+        // Readers do not get the defaults of the request's version, but most writes do.
+        let gains_defaults = !have_same_spec(&visible, old);
+        if gains_defaults {
+            let mut defaulted = old.clone();
+            schema::try_apply_defaults(&row.schema, &mut defaulted).ok()?;
+            if !have_same_spec(&visible, &defaulted) {
+                return None;
+            }
+        }
+        let spec = if change.tracks_fields() {
+            field_manager::spec_without_withdrawn(write, self, stored, (new, old))?
+        } else {
+            stored.get("spec")?.clone()
+        };
+        let mut whole = new.clone();
+        whole.set(&["spec"], spec);
+        if gains_defaults {
+            let mut defaulted = whole.clone();
+            schema::try_apply_defaults(&row.schema, &mut defaulted).ok()?;
+            whole.set(&["spec"], defaulted.get("spec")?.clone());
+        }
+        Some(whole)
+    }
+}
+
+fn have_same_spec(one: &Value, other: &Value) -> bool {
+    match (one.get("spec"), other.get("spec")) {
+        (Some(one), Some(other)) => one.json_eq(other),
+        (one, other) => one.is_none() && other.is_none(),
+    }
+}
