@@ -96,7 +96,7 @@ def has_other_manager(given: Input, difference: Difference) -> bool:
 
 
 def has_narrower_manager(given: Input, _: Difference) -> bool:
-    """The stored object has a manager in another version, which may not fit: its schema differs, or a webhook fills it."""
+    """A stored manager has another version, which may not fit: its schema differs, or a webhook fills it."""
     schemas = _schemas(given.definition)
     used = {_version(it) for it in Input(given.before).items("managedFields")} - {given.version}
     return any(_has_webhook(given) or schemas.get(it) != other for it in used for other in schemas.values())
@@ -105,7 +105,9 @@ def has_narrower_manager(given: Input, _: Difference) -> bool:
 def keeps_managers(given: Input, difference: Difference) -> bool:
     """Our managers are the writer and those of the earlier object, and one of their versions has another schema."""
     known = {it.get("manager") for it in Input(given.before).items("managedFields")} | {given.manager}
-    return {it.get("manager") for it in json.loads(difference.ours)} <= known and has_narrower_manager(given, difference)
+    return {it.get("manager") for it in json.loads(difference.ours)} <= known and has_narrower_manager(
+        given, difference
+    )
 
 
 def is_hidden_in_unchanged_spec(given: Input, difference: Difference) -> bool:

@@ -94,6 +94,27 @@ class Premises(unittest.TestCase):
             session._judge(exchange)
             self.assertEqual(bool(exchange.unexplained), expected)
 
+    def test_hidden_field_needs_an_unchanged_spec(self):
+        def stored(**spec):
+            return Answer(200, {}, stored=named(**spec) | {"apiVersion": "a.example.com/v1"})
+
+        crd = definition(a=TEXT, b=TEXT)
+        crd["spec"]["group"] = "a.example.com"
+        crd["spec"]["versions"].append(definition(a=TEXT)["spec"]["versions"][0] | {"name": "v2", "storage": False})
+        for version, ours, go, expected in [
+            ("v2", stored(a="x", b="y"), stored(a="x"), False),
+            ("v1", stored(a="x", b="y"), stored(a="x"), True),
+            ("v2", stored(a="x", b="z"), stored(a="x"), True),
+            ("v2", stored(a="z", b="y"), stored(a="z"), True),
+            ("v2", stored(b="y"), stored(a="x"), True),
+        ]:
+            session, before = Session(PAIR, "title", "purpose"), stored(a="x", b="y")
+            session.exchanges.append(Exchange(Step(1, "POST", CRD), Answer(201, crd), Answer(201, crd)))
+            session.exchanges.append(Exchange(Step(2, "PUT", THING, {}, {STORED_AT: "a"}), before, before))
+            exchange = Exchange(Step(3, "PUT", THING.replace("v1", version), {}, {STORED_AT: "a"}), ours, go)
+            session._judge(exchange)
+            self.assertEqual(bool(exchange.unexplained), expected)
+
     def test_change_warning_must_be_true(self):
         stored = [definition(a=TEXT, b=TEXT, c=TEXT), named(a="x", b="y")]
         new = definition(b=TEXT, d=TEXT | {"default": "z"})
