@@ -60,6 +60,11 @@ impl Api {
         Ok(Api { client, server: config.server.parse()?, config, token, namespace, authorities })
     }
 
+    /// Returns the server's host, without brackets, and its port.
+    pub(crate) fn address(&self) -> (&str, u16) {
+        (self.server.host().unwrap_or_default().trim_matches(['[', ']']), self.server.port_u16().unwrap_or(443))
+    }
+
     /// Returns the path of a collection, in a group version such as `apis/apps/v1`.
     pub(crate) fn collection(&self, version: &str, resource: &str) -> String {
         format!("/{version}/namespaces/{}/{resource}", escaped(&self.namespace))

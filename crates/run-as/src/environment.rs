@@ -10,18 +10,22 @@ use apimachinery::{
 
 use crate::{
     api::Api,
+    service_links,
     workload::{Container, data},
 };
 
 pub(crate) type Variables = BTreeMap<String, String>;
 
-/// Returns the variables that the container defines.
+/// A ConfigMap's `binaryData` gives no variables.
+const MEMBERS: &[&str] = &["data"];
+
+/// Returns the container's variables: those of Services, and over them those that it defines.
 pub(crate) async fn variables(api: &Api, container: &Container) -> Result<Variables> {
-    let mut all = Variables::new();
+    let mut all = service_links::variables(api, &container.pod).await?;
     for source in items(&container.spec, &["envFrom"]) {
         for (member, resource) in [("configMapRef", "configmaps"), ("secretRef", "secrets")] {
             let Some(reference) = source.get(member) else { continue };
-            for (key, value) in data(api, resource, reference).await? {
+            for (key, value) in data(api, resource, reference, MEMBERS).await? {
                 all.insert(format!("{}{key}", text(source, &["prefix"])), String::from_utf8_lossy(&value).into_owned());
             }
         }
@@ -37,7 +41,7 @@ pub(crate) async fn variables(api: &Api, container: &Container) -> Result<Variab
     Ok(all)
 }
 
-/// Turns the variables that the container defines into those that the program gets.
+/// Turns the container's variables into those that the program gets.
 pub(crate) fn for_program(mut defined: Variables, container: &Container) -> Variables {
     let pod = &container.pod;
     let host = pod.str_at(&["spec", "hostname"]).unwrap_or(text(pod, &["metadata", "name"]));
@@ -50,7 +54,7 @@ pub(crate) fn for_program(mut defined: Variables, container: &Container) -> Vari
 async fn value_from(api: &Api, container: &Container, source: &Value) -> Result<Option<String>> {
     for (member, resource) in [("configMapKeyRef", "configmaps"), ("secretKeyRef", "secrets")] {
         if let Some(reference) = source.get(member) {
-            let value = data(api, resource, reference).await?.remove(text(reference, &["key"]));
+            let value = data(api, resource, reference, MEMBERS).await?.remove(text(reference, &["key"]));
             return Ok(value.map(|value| String::from_utf8_lossy(&value).into_owned()));
         }
     }

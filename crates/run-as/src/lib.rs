@@ -17,6 +17,7 @@ mod output;
 mod probe;
 mod process;
 mod progress;
+mod service_links;
 mod supervisor;
 mod terminal;
 mod traffic;

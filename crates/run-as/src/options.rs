@@ -14,7 +14,7 @@ pub struct RunAs {
     /// The workload's namespace. If it is empty, it is that of the kubeconfig's context.
     pub namespace: String,
     /// The program and its arguments, in which `$(POD_ROOT)` stands for the directory with the volumes, and `$(NAME)`
-    /// for a variable that the container defines.
+    /// for a variable of the container.
     pub command: Vec<OsString>,
     /// The container. The default is the one that kubectl would choose.
     pub container: Option<String>,

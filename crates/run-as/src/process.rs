@@ -89,8 +89,8 @@ impl Process {
         // controller-runtime looks for its webhooks' certificate below the temporary directory.
         command.env("TMPDIR", pod_root.join("tmp")).env_remove(IN_CLUSTER[0]).env_remove(IN_CLUSTER[1]);
         if options.mount {
-            command.env(IN_CLUSTER[0], api.server.host().unwrap_or_default().trim_matches(['[', ']']));
-            command.env(IN_CLUSTER[1], api.server.port_u16().unwrap_or(443).to_string());
+            let (host, port) = api.address();
+            command.env(IN_CLUSTER[0], host).env(IN_CLUSTER[1], port.to_string());
         }
         if !options.interactive {
             command.stdin(Stdio::null()).process_group(0);

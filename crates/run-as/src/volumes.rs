@@ -118,7 +118,7 @@ impl Mount {
             match (kind.as_str(), items(source, &["items"])) {
                 ("name", _) => {}
                 ("secret" | "configMap", chosen) => {
-                    let all = data(api, &(kind.to_lowercase() + "s"), source).await?;
+                    let all = data(api, &(kind.to_lowercase() + "s"), source, &["data", "binaryData"]).await?;
                     all.iter()
                         .filter(|_| chosen.is_empty())
                         .for_each(|(key, content)| add(source, key, content.clone()));

@@ -254,12 +254,18 @@ impl Container {
     }
 }
 
-/// Returns the data of the Secret or ConfigMap that a reference names. The simulated kubelet has let the container
-/// start, so one that is missing counts as empty.
-pub(crate) async fn data(api: &Api, resource: &str, reference: &Value) -> Result<BTreeMap<Str, Vec<u8>>> {
+/// Returns the data in some members of the Secret or ConfigMap that a reference names. The simulated kubelet has let the
+/// container start, so one that is missing counts as empty.
+pub(crate) async fn data(
+    api: &Api,
+    resource: &str,
+    reference: &Value,
+    members: &[&str],
+) -> Result<BTreeMap<Str, Vec<u8>>> {
     let name = reference.str_at(&["secretName"]).unwrap_or(text(reference, &["name"]));
     let (object, mut all) = (api.get(&api.path(resource, name)).await?, BTreeMap::new());
-    for (member, is_encoded) in [("data", resource == "secrets"), ("binaryData", true)] {
+    for member in members {
+        let is_encoded = resource == "secrets" || *member == "binaryData";
         for (key, value) in object.get(member).and_then(Value::as_object).into_iter().flatten() {
             all.insert(
                 key.clone(),

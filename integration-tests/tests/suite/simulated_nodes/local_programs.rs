@@ -109,6 +109,26 @@ fn program_takes_the_place_of_a_pod() {
     assert!(!server.dir().join("root").exists());
 }
 
+#[test]
+fn variables_are_those_of_a_kubelet() {
+    let server = &server(&FLAGS);
+    server.made(MAPS, json!({"metadata": {"name": "c"}, "data": {"TEXT": "a"}, "binaryData": {"BINARY": "AA=="}}));
+    let env = json!([{"name": "KEY", "valueFrom": {"configMapKeyRef": {"name": "c", "key": "BINARY", "optional": true}}},
+        {"name": "API", "value": "$(KUBERNETES_SERVICE_PORT) $(OP_SERVICE_PORT) $(OP_PORT_443_TCP_PROTO)"}]);
+    let container = json!({"name": "c", "image": "i", "env": env, "envFrom": [{"configMapRef": {"name": "c"}}]});
+    let _webhook = install(server, json!({"containers": [container]}));
+    let script = "echo $TEXT ${BINARY-no} ${KEY-no} $API ${KUBERNETES_SERVICE_HOST-no} ${OP_PORT%.*} $OP_SERVICE_HOST";
+    let output = isolated(binary())
+        .args(["run-as", "deploy/op", "--", "sh", "-c", script])
+        .env("KUBECONFIG", server.data().join("admin.kubeconfig"))
+        .env("OP_SERVICE_HOST", "own")
+        .stdin(Stdio::null())
+        .output()
+        .expect("it runs");
+    let expected = format!("a no no {} 443 tcp no tcp://127.77.0 own\n", server.port());
+    assert_eq!(String::from_utf8_lossy(&output.stdout), expected, "{output:?}");
+}
+
 /// Like `go run`, the outer shell ends at SIGTERM, and does not pass it on.
 #[test]
 #[ignore = "needs ps"]
