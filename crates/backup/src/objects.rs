@@ -1,6 +1,11 @@
 //! Reads the objects of a backup or a bare snapshot, without a server and without writing anything.
 
-use std::{fs::File, ops::ControlFlow, os::unix::fs::FileExt as _, path::Path};
+use std::{
+    fs::File,
+    ops::{ControlFlow, Range},
+    os::unix::fs::FileExt as _,
+    path::Path,
+};
 
 use anyhow::{Result, bail, ensure};
 use apimachinery::{
@@ -30,6 +35,10 @@ pub fn is_snapshot(path: &Path) -> bool {
 /// Returns the objects whose keys begin with `prefix`, in the versions that they are stored in. Encrypted Secrets are
 /// left out. Errors speak of the file as "it".
 pub fn objects(path: &Path, prefix: &str) -> Result<Vec<Value>> {
+    read(path, prefix, MAX_BYTES)
+}
+
+fn read(path: &Path, prefix: &str, max_bytes: usize) -> Result<Vec<Value>> {
     let file = File::open(path)?;
     let part = if archive::is_backup(&file) {
         archive::read(file, &mut |_, _| Ok(()))?.snapshot
@@ -37,14 +46,15 @@ pub fn objects(path: &Path, prefix: &str) -> Result<Vec<Value>> {
         embedded::verify(path)?;
         0..file.metadata()?.len()
     };
-    let (mut objects, mut bytes, mut failure) = (Vec::new(), 0, Ok(()));
-    let mut add = |KeyValue { key, value, .. }: &KeyValue| {
-        let rest = key.strip_prefix(prefix.trim_end_matches('/')).filter(|rest| rest.starts_with('/'));
-        let Some(rest) = rest.filter(|rest| !LEFT_OUT.iter().any(|start| rest.starts_with(start))) else {
-            return Ok(());
-        };
-        bytes += value.len();
-        ensure!(bytes <= MAX_BYTES, "it has more than {} MiB of objects; give only those that matter", MAX_BYTES >> 20);
+    // A decoded object can take many times its stored size, so all are measured before any is decoded.
+    let mut bytes = 0;
+    scan(path, part.clone(), prefix, |stored, _| {
+        bytes += stored.value.len();
+        ensure!(bytes <= max_bytes, "it has more than {} MiB of objects; give only those that matter", max_bytes >> 20);
+        Ok(())
+    })?;
+    let mut objects = Vec::new();
+    scan(path, part, prefix, |KeyValue { key, value, .. }, rest| {
         match decode(value) {
             Some(object) if object.str_at(&["kind"]).is_some() => objects.push(object),
             _ if rest.starts_with("/secrets/") || rest.starts_with("/deletedkinds/") => {}
@@ -52,14 +62,27 @@ pub fn objects(path: &Path, prefix: &str) -> Result<Vec<Value>> {
             _ => bail!("{key} cannot be decoded"),
         }
         Ok(())
-    };
-    embedded::scan_snapshot(path, part, &mut |stored| {
-        failure = add(stored);
-        if failure.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     })?;
-    failure?;
     ensure!(!objects.is_empty(), "it has no objects under {prefix}; check --etcd-prefix");
     Ok(objects)
+}
+
+/// Visits each value that a manifest may depend on, with the part of its key after `prefix`, until a visit fails.
+fn scan(
+    path: &Path,
+    part: Range<u64>,
+    prefix: &str,
+    mut visit: impl FnMut(&KeyValue, &str) -> Result<()>,
+) -> Result<()> {
+    let mut result = Ok(());
+    embedded::scan_snapshot(path, part, &mut |stored| {
+        let rest = stored.key.strip_prefix(prefix.trim_end_matches('/')).filter(|rest| rest.starts_with('/'));
+        if let Some(rest) = rest.filter(|rest| !LEFT_OUT.iter().any(|start| rest.starts_with(start))) {
+            result = visit(stored, rest);
+        }
+        if result.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    })?;
+    result
 }
 
 pub(super) fn decode(stored: &[u8]) -> Option<Value> {
@@ -73,4 +96,28 @@ pub(super) fn decode(stored: &[u8]) -> Option<Value> {
 pub(super) async fn cluster_id(store: &dyn Store, prefix: &str) -> Option<String> {
     let stored = store.get(&format!("{prefix}namespaces/kube-system")).await.ok()?.0?;
     decode(&stored.value)?.str_at(&["metadata", "uid"]).map(str::to_owned)
+}
+
+#[cfg(test)]
+mod tests {
+    use storage::{
+        Expect,
+        embedded::{Embedded, EmbeddedOptions},
+    };
+
+    use super::*;
+
+    #[tokio::test]
+    async fn limit_comes_before_decoding() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = Embedded::open(&dir.path().join("store"), EmbeddedOptions::default()).unwrap();
+        for key in ["/p/configmaps/a/a", "/p/configmaps/a/b"] {
+            store.put(key, "no object".into(), Expect::Absent, None).await.unwrap();
+        }
+        let snapshot = dir.path().join("snapshot");
+        store.snapshot(snapshot.clone()).await.unwrap();
+        store.close().await;
+        let error = |max_bytes| read(&snapshot, "/p", max_bytes).unwrap_err().to_string();
+        assert!(error(17).contains("it has more than") && error(18).contains("cannot be decoded"));
+    }
 }
