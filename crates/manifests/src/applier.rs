@@ -7,18 +7,18 @@ use std::{
     time::Duration,
 };
 
-use apimachinery::meta::Status;
+use apimachinery::{Value, meta::Status};
 use futures_util::{StreamExt as _, stream};
 use tokio::time::{Instant, sleep};
 use validate::{
-    Rule,
-    engine::of_status,
+    Finding,
     input::{Reader, deploy::Remark},
 };
 
 use crate::{
     client::Client,
     contents::{Contents, Key, Manifest, outcome, warning},
+    obstacles,
 };
 
 /// How many objects are applied at once, so that those which wait for one webhook wait together.
@@ -43,6 +43,13 @@ pub(crate) struct Applier {
 struct Applied {
     hash: String,
     file: String,
+}
+
+/// What has become of a manifest that the server has not refused.
+enum Sent {
+    /// With the server's warnings.
+    Applied(Vec<String>),
+    Withheld(Finding),
 }
 
 /// The result of trying each pending manifest once.
@@ -86,7 +93,8 @@ impl Applier {
             while let Some((Manifest { document, key, hash, .. }, result, took)) = attempts.next().await {
                 let was_stalled = waited >= STALLED_AFTER;
                 let findings = match result {
-                    Ok(warnings) => {
+                    Ok(Sent::Withheld(obstacle)) => vec![obstacle],
+                    Ok(Sent::Applied(warnings)) => {
                         let file = self.reader.file_of(document.origin).to_owned();
                         self.applied.insert(key.clone(), Applied { hash: hash.clone(), file });
                         warnings.into_iter().map(warning).collect()
@@ -95,7 +103,7 @@ impl Applier {
                         if status.code >= 500 {
                             waited += took;
                         }
-                        of_status(Rule::Validation, "", &status)
+                        client.explain(&document.value, &status)
                     }
                 };
                 outcomes.push(outcome(document, findings));
@@ -119,15 +127,22 @@ async fn attempt<'a>(
     client: &Client,
     manifest: &'a Manifest,
     deadline: &OnceLock<Instant>,
-) -> (&'a Manifest, Result<Vec<String>, Status>, Duration) {
+) -> (&'a Manifest, Result<Sent, Status>, Duration) {
     let object = &manifest.document.value;
     loop {
         let start = Instant::now();
-        let result = client.apply_as_owner(object).await;
+        let result = send(client, object).await;
         let is_transient = result.as_ref().is_err_and(|status| client.is_transient(object, status));
         if !is_transient || *deadline.get_or_init(|| Instant::now() + TRANSIENT_TIMEOUT) <= Instant::now() {
             return (manifest, result, start.elapsed());
         }
         sleep(TRANSIENT_PAUSE).await;
+    }
+}
+
+async fn send(client: &Client, object: &Value) -> Result<Sent, Status> {
+    match obstacles::find(client, object).await? {
+        Some(obstacle) => Ok(Sent::Withheld(obstacle)),
+        None => client.apply_as_owner(object).await.map(Sent::Applied),
     }
 }

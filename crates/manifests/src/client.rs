@@ -28,6 +28,10 @@ use registry::{
     printer::{condition, holds},
 };
 use tokio::time::{sleep, timeout};
+use validate::{
+    Finding,
+    engine::{of_failed_apply, why_unserved},
+};
 
 use crate::ownership;
 
@@ -100,6 +104,23 @@ impl Client {
             Ok(warnings)
         })
         .await
+    }
+
+    /// Returns the object that has a manifest's kind and name.
+    pub(crate) async fn live(&self, object: &Value) -> Result<Value, Status> {
+        in_time(async { self.get(&self.locate(object).await?.0).await }).await
+    }
+
+    /// Returns the errors for the refusal of an object, with the causes that `validate` would name.
+    pub(crate) fn explain(&self, object: &Value, status: &Status) -> Vec<Finding> {
+        let kind = kind_of(object);
+        if status.code == 400
+            && self.kinds.kind(kind.as_ref()).is_none()
+            && let Some(finding) = why_unserved(&self.kinds, &kind)
+        {
+            return vec![finding];
+        }
+        of_failed_apply(status)
     }
 
     async fn apply_at(&self, path: &str, manifest: &Value) -> Result<Response, Status> {

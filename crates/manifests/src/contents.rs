@@ -64,9 +64,8 @@ impl Contents {
             remarks.push(of_file(directory.display().to_string(), Severity::Error, error.to_string()));
             Input::default()
         });
-        for file in reader.skipped_files() {
-            let message = "skipped: it has no manifest, or is a template or a patch";
-            remarks.push(of_file(file.to_owned(), Severity::Warning, message.to_owned()));
+        for (file, reason) in reader.skipped_files() {
+            remarks.push(of_file(file.to_owned(), Severity::Warning, format!("skipped: {reason}")));
         }
         outcomes.extend(documents.iter().map(|document| outcome(document, document.findings.clone())));
         remarks.extend(reader.remarks(outcomes));
@@ -86,19 +85,22 @@ impl Contents {
 /// returns the warnings about that.
 fn in_order(documents: Vec<Document>, reader: &Reader) -> (Vec<Manifest>, Vec<Outcome>) {
     let ranks = ranks(&documents.iter().map(|document| &document.value).collect::<Vec<_>>());
-    let (mut by_key, mut repeated) = (HashMap::new(), Vec::new());
+    let (mut by_key, mut manifests, mut repeated) = (HashMap::new(), Vec::new(), Vec::new());
     for (document, rank) in documents.into_iter().zip(ranks) {
         let (object, file) = (&document.value, reader.file_of(document.origin));
         let key = (kind_of(object).group_kind(), namespace_of(object).to_owned(), Meta::of(object).name().to_owned());
         let hash = reload::hash(&json::encode(object));
-        if let Some(earlier) = by_key.insert(key.clone(), Manifest { document, key, hash: hash.clone(), rank })
+        if key.2.is_empty() {
+            // It describes no object, and gets an error of its own.
+            manifests.push(Manifest { document, key, hash, rank });
+        } else if let Some(earlier) = by_key.insert(key.clone(), Manifest { document, key, hash: hash.clone(), rank })
             && earlier.hash != hash
         {
             let message = format!("skipped: a later document in {file} describes the same object");
             repeated.push(outcome(&earlier.document, vec![warning(message)]));
         }
     }
-    let mut manifests: Vec<Manifest> = by_key.into_values().collect();
+    manifests.extend(by_key.into_values());
     manifests.sort_by_key(|manifest| (manifest.rank, manifest.document.origin));
     (manifests, repeated)
 }

@@ -77,6 +77,8 @@ impl ManifestsDir {
         let directory = Self { path, initial: Mutex::default(), server: OnceLock::new(), problems: Mutex::default() };
         let contents = directory.blocking(Contents::read).await.map_err(|error| failed(error.into()))?;
         if let Some(first) = contents.kustomizations.first().or(contents.errors.first()) {
+            // A warning may be about the error's cause, such as a byte order mark before a key.
+            warn(&contents.warnings);
             return Err(OpenError::Files(first.clone(), contents.kustomizations.len() + contents.errors.len()));
         }
         directory.report(&contents);

@@ -8,6 +8,7 @@ mod client;
 mod contents;
 mod directory;
 mod kustomizations;
+mod obstacles;
 mod ownership;
 
 pub use client::{Client, STOPPED};

@@ -102,17 +102,29 @@ pub fn check<'a>(
         charts: None,
         context: Vec::new(),
     };
-    let read_with =
-        |reader: &mut Reader| reader.read(&plan.with).map_err(|error| CheckError(format!("--with: {error}")));
-    let (bundles, with) = if plan.renders {
-        let with = read_with(gathering.reader)?;
+    let count_with =
+        |reader: &mut Reader| reader.count(&plan.with).map_err(|error| CheckError(format!("--with: {error}")));
+    let read_earlier =
+        |gathering: &mut Gathering<'_>| gathering.earlier().map_err(|error| CheckError(format!("--against: {error}")));
+    let (bundles, with, earlier) = if plan.renders {
+        let with = count_with(gathering.reader)?;
+        let with = gathering.reader.load(with);
         gathering.context =
             plan.snapshot.iter().chain(with.documents.iter().map(|with| &with.value)).cloned().collect();
-        (gathering.current()?, with)
+        (gathering.units()?, with, read_earlier(&mut gathering)?)
     } else {
-        (gathering.current()?, read_with(gathering.reader)?)
+        let current = if plan.kubeconform.is_some() {
+            gathering.reader.read_existing(&plan.paths)?
+        } else {
+            gathering.reader.read_some(&plan.paths)?
+        };
+        let with = count_with(gathering.reader)?;
+        let earlier = read_earlier(&mut gathering)?;
+        // Only now is all input known to be within the limits.
+        let current = gathering.reader.load(current);
+        gathering.problems.extend(current.refused);
+        (vec![gathering.plain(current.documents)], gathering.reader.load(with), earlier)
     };
-    let earlier = gathering.earlier().map_err(|error| CheckError(format!("--against: {error}")))?;
     let earlier = earlier::by_key(earlier, &bundles);
     let Gathering { deliveries, problems, .. } = gathering;
     let library = library(plan, options, reader, &bundles, &with.documents)?;
@@ -243,17 +255,9 @@ struct Gathering<'a> {
 }
 
 impl Gathering<'_> {
-    fn current(&mut self) -> Result<Vec<Bundle>, CheckError> {
+    /// Renders the operands.
+    fn units(&mut self) -> Result<Vec<Bundle>, CheckError> {
         let paths = &self.plan.paths;
-        if !self.plan.renders {
-            let input = if self.plan.kubeconform.is_some() {
-                self.reader.read_existing(paths)?
-            } else {
-                self.reader.read_some(paths)?
-            };
-            self.problems = input.refused;
-            return Ok(vec![self.plain(input.documents)]);
-        }
         self.reader.alias(canonical(Path::new("."))?, String::new());
         let mut all = Vec::new();
         for path in paths {
@@ -343,7 +347,7 @@ impl Gathering<'_> {
                 _ => files.push(path.to_owned()),
             }
         }
-        let input = self.reader.read_manifests(&files)?;
+        let input = self.reader.read_manifests(&files).map(|counted| self.reader.load(counted))?;
         self.problems.extend(input.refused);
         bundles.push(self.plain(input.documents));
         Ok(bundles)
@@ -400,7 +404,7 @@ impl Gathering<'_> {
         let (bundles, problems) = if self.plan.renders {
             self.rendered(&path, operand, &units.collect::<Vec<_>>())?
         } else {
-            let input = self.reader.read_manifests(&[path])?;
+            let input = self.reader.read_manifests(&[path]).map(|counted| self.reader.load(counted))?;
             (vec![self.plain(input.documents)], input.refused)
         };
         self.reader.forget_skipped(skipped);

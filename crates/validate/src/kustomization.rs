@@ -97,7 +97,7 @@ pub(crate) fn read_text(path: &Path) -> Result<String, String> {
 /// Reads the first document of a tool's file.
 pub(crate) fn read(boundary: &Boundary, path: &Path) -> Result<Value, String> {
     boundary.check(path).map_err(|error| error.to_string())?;
-    yaml::decode_fully(read_text(path)?.as_bytes()).map(|decoded| decoded.value).map_err(|error| error.to_string())
+    yaml::decode_first(read_text(path)?.as_bytes()).map(|decoded| decoded.value).map_err(|error| error.to_string())
 }
 
 /// Returns whether kustomize would fetch a path.

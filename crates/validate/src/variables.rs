@@ -112,6 +112,6 @@ fn retyped(written: &str, text: String) -> Value {
     let is_plain = written.starts_with(|first: char| first == '$' || first.is_alphanumeric())
         && ![": ", " #", "\n"].iter().any(|mark| written.contains(mark))
         && !text.contains('&');
-    let parsed = is_plain.then(|| yaml::decode_fully(format!("value: {text}").as_bytes()).ok()).flatten();
+    let parsed = is_plain.then(|| yaml::decode_first(format!("value: {text}").as_bytes()).ok()).flatten();
     parsed.and_then(|parsed| parsed.value.get("value").cloned()).unwrap_or_else(|| text.into())
 }

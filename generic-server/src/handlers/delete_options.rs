@@ -45,7 +45,7 @@ pub(super) async fn read_options(request: &mut Request, settings: &RegistrySetti
 fn decode(bytes: &Bytes, media: Media) -> Result<Value, String> {
     let value = match media {
         Media::Json => json::decode(bytes).map_err(|e| format!("couldn't get version/kind; json parse error: {e}"))?,
-        Media::Yaml => yaml::decode(bytes).map_err(|e| e.to_string())?,
+        Media::Yaml => yaml::decode_fully(bytes).map_err(|e| e.to_string())?.value,
         Media::Protobuf => {
             let envelope = protobuf::envelope(bytes).map_err(|e| e.to_string())?;
             // An invalid group version counts as unset here.

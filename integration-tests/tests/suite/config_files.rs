@@ -97,22 +97,35 @@ fn lenient_files_apply_and_warn() {
 }
 
 fn lossy_bodies_warn(server: &Server) {
-    let check = |target: &str, media: &str, body: &[u8], expect: &str| {
+    let send = |target: &str, media: &str, body: &[u8]| {
         let head = format!(
             "{target} HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer admintoken\r\nConnection: close\r\n\
              Content-Type: application/{media}\r\nContent-Length: {}\r\n\r\n",
             body.len()
         );
-        let reply = raw(server.port(), &[head.as_bytes(), body].concat()).expect("a reply");
+        raw(server.port(), &[head.as_bytes(), body].concat()).expect("a reply")
+    };
+    let check = |target: &str, media: &str, body: &[u8], expect: &str| {
+        let reply = send(target, media, body);
         assert!(reply.status < 300, "{target}: {}", reply.text());
         assert!(
             reply.headers.iter().any(|(name, text)| name == "warning" && text.contains(expect)),
             "{target} {media}"
         );
     };
-    let two = b"{apiVersion: v1, kind: ConfigMap, metadata: {name: a}}\n---\nmetadata: {name: b}\n";
-    check(&format!("POST {MAPS}"), "yaml", two, "line 3: only the first");
-    check(&format!("PATCH {MAPS}/a?fieldManager=m"), "apply-patch+yaml", two, "line 3: only the first");
+    let one = "{apiVersion: v1, kind: ConfigMap, metadata: {name: a}, data: {on: b}}\n---\n";
+    let two = format!("{one}metadata: {{name: b}}\n");
+    for (target, media, body) in [
+        (format!("POST {MAPS}?fieldValidation=Ignore"), "yaml", &*two),
+        (format!("PUT {MAPS}/a"), "yaml", &two),
+        (format!("PATCH {MAPS}/a?fieldManager=m"), "apply-patch+yaml", &two),
+        (format!("DELETE {MAPS}/a"), "yaml", "{}\n---\ndryRun: [All]"),
+    ] {
+        let reply = send(&target, media, body.as_bytes());
+        assert!(reply.status == 400 && reply.text().contains("line 3: text follows"), "{target}: {}", reply.text());
+    }
+    check(&format!("POST {MAPS}"), "yaml", one.as_bytes(), "line 1: the unquoted key on");
+    check(&format!("PATCH {MAPS}/a?fieldManager=m"), "apply-patch+yaml", one.as_bytes(), "line 1: the unquoted key on");
     let latin = b"{\"metadata\": {\"name\": \"a\"}, \"data\": {\"a\": \"caf\xe9\"}}";
     check(&format!("PUT {MAPS}/a"), "json", latin, "not valid UTF-8");
     check(&format!("PATCH {MAPS}/a"), "merge-patch+json", latin, "not valid UTF-8");

@@ -1,5 +1,6 @@
 //! `--manifests-dir`: what is applied and when, and what is never written.
 
+mod causes;
 mod kustomizations;
 mod ownership;
 mod waiting;
@@ -140,6 +141,7 @@ fn bad_file_fails_start_and_check() {
     for (text, expected) in [
         ("kind: Secret\nstringData:\n\ta: hunter22", "a.yaml:8: invalid YAML"),
         ("apiVersion: v1\nkind: Secret\ntype: a\ntype: hunter22", "a.yaml:9: Secret: type: duplicate field"),
+        (" apiVersion: v1\nkind: Secret\ntype: hunter22", "a.yaml:6: invalid YAML: this line is indented further"),
         ("metadata: {name: a}", "a.yaml:6: a: apiVersion and kind are not set"),
     ] {
         write(&server, "a.yaml", &(map("a", "a") + text));

@@ -81,10 +81,11 @@ impl Untyped {
             (Err(error), _) if !may_be_yaml => return Err(syntax_error(error, &source)),
             (_, Some(malformed)) => return Err(DocumentError::Yaml(YamlError::encoding(malformed.line))),
             (_, None) => {
-                let decoded = yaml::decode_fully(bytes).map_err(|error| {
+                let mut decoded = yaml::decode_first(bytes).map_err(|error| {
                     let error = error.without_input();
                     DocumentError::Yaml(if has_several_lines(&source) { error.with_first_line() } else { error })
                 })?;
+                decoded.warnings.extend(decoded.ignored_rest());
                 (json::encode(&decoded.value), decoded.duplicates, decoded.warnings)
             }
         };

@@ -189,7 +189,7 @@ fn parse(text: &[u8]) -> Result<Value, String> {
         Some(b'{' | b'/' | b'<') => {
             apimachinery::json::decode(text).map_err(|error| format!("invalid JSON: {error}"))?
         }
-        _ => yaml::decode_fully(text).map_err(|error| error.to_string())?.value,
+        _ => yaml::decode_first(text).map_err(|error| error.to_string())?.value,
     };
     let has_keyword = [
         "type",

@@ -29,7 +29,7 @@ const CLIENT_SIDE: &str = "fieldManager=kubectl-client-side-apply";
 /// A started control plane that nothing else writes to.
 pub struct Cluster {
     pipeline: Arc<Pipeline>,
-    tables: RestMapper,
+    pub(super) tables: RestMapper,
     store: Arc<dyn Store>,
     pub(super) listers: Listers,
     pub(super) collector: Collector,
@@ -102,12 +102,6 @@ impl Cluster {
         let resource = GvrRef::new(&kind.group, &kind.version, self.plurals.get(&kind.group_kind())?);
         let entry = self.tables.0.iter().find_map(|table| table.load().get(resource).cloned());
         entry.filter(|entry| entry.row.kind == kind.kind)
-    }
-
-    /// Returns the kinds of a group that belongs to the server itself, or `None` if CRDs may define it.
-    pub(super) fn built_in_kinds(&self, group: &str) -> Option<Vec<Str>> {
-        let rows = self.tables.0.iter().find_map(|table| table.load().group(group).cloned());
-        rows.filter(|rows| rows.is_built_in()).map(|rows| rows.built_in().map(|entry| entry.row.kind.clone()).collect())
     }
 
     /// Waits until a stored CRD is served. Returns its kind, unless another CRD has taken its names.

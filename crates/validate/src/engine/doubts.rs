@@ -94,7 +94,7 @@ fn effect(doubt: Doubt<'_>, found: &Found) -> Effect {
         (Unused, _) => Unchecked("; no kustomization uses this, so it may be incomplete"),
         (Leftover, _) => Warning("; no cluster receives this"),
         (Kubeconform(minor), Removed(since)) if *since > minor => Unchecked(""),
-        (Kubeconform(_), Server(Allocated)) => Unchecked(""),
+        (Kubeconform(_), Server(Allocated)) => Dropped,
         // There a schema that forbids other fields does so without -strict.
         (Kubeconform(_), NotInSchema) if found.field.contains('.') && !found.field.starts_with("metadata.") => Error,
         _ => Stands,

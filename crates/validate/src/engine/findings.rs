@@ -54,13 +54,22 @@ pub(super) fn of_result(answer: &Answer) -> Vec<Found> {
         Err(status) if status.is(REFUSED) => Vec::new(),
         Err(status) if status.code == 403 => of_refusal(Rule::Authorization, "", status, recorder),
         Err(status) if status.code == 500 => {
-            let field = status.message.split_once(" .").and_then(|(_, rest)| rest.split(": ").next()).unwrap_or("");
-            let found = of_refusal(Rule::Validation, field, status, recorder);
+            let found = of_refusal(Rule::Validation, mistyped_field(status), status, recorder);
             found.into_iter().map(|found| Found { cause: Cause::Internal, ..found }).collect()
         }
         Err(status) => of_refusal(Rule::Validation, "", status, recorder),
         Ok(_) => Vec::new(),
     }
+}
+
+/// Returns the field that a server-side apply has failed to match with its schema. The 500 has it only in its message.
+fn mistyped_field(status: &Status) -> &str {
+    status.message.split_once(" .").and_then(|(_, rest)| rest.split(": ").next()).unwrap_or("")
+}
+
+/// Returns the errors for a real server's refusal of an apply.
+pub fn of_failed_apply(status: &Status) -> Vec<Finding> {
+    of_status(Rule::Validation, if status.code == 500 { mistyped_field(status) } else { "" }, status)
 }
 
 /// Returns what the admission plugins have said.
@@ -99,7 +108,7 @@ fn field_of(plugin: &str, kind: &str) -> &'static str {
 }
 
 /// Returns an error for each cause of a status, or else one for its message at `field`.
-pub fn of_status(rule: Rule, field: &str, status: &Status) -> Vec<Finding> {
+pub(super) fn of_status(rule: Rule, field: &str, status: &Status) -> Vec<Finding> {
     reported(of_refusal(rule, field, status, &CauseRecorder::default()))
 }
 

@@ -39,7 +39,9 @@ pub(crate) use self::{
     order::Parameters,
     session::{is_listed, run_within},
 };
-pub use self::{cluster::Cluster, collector::Collector, findings::of_status, session::run};
+pub use self::{
+    cluster::Cluster, collector::Collector, findings::of_failed_apply, session::run, unserved::why_unserved,
+};
 #[allow(deprecated, reason = "released")]
 pub use crate::compat::warning;
 use crate::{

@@ -2,12 +2,13 @@
 
 use std::sync::LazyLock;
 
+use admission::RestMapper;
 use apimachinery::{
     Str,
     compatibility::{BINARY, NEWEST, release},
     config::nearest,
     go_text::quote,
-    meta::{GroupVersionKind, Status},
+    meta::{GroupVersionKind, GvkRef, Status},
 };
 use registry::{
     features::Minor,
@@ -15,7 +16,7 @@ use registry::{
 };
 
 use super::{
-    cause::{Cause, Found},
+    cause::{Cause, Found, reported},
     cluster::{Cluster, find},
     findings::{error, unchecked},
     gaps::Gaps,
@@ -41,41 +42,90 @@ pub(super) enum Unserved {
 }
 
 pub(super) async fn explain(cluster: &Cluster, gaps: &Gaps, kind: &GroupVersionKind) -> Result<Unserved, Status> {
-    let api_version = kind.api_version();
-    let start = format!("no matches for kind {} in version {}", quote(&kind.kind), quote(&api_version));
-    let at = |field, why: &str| error(Rule::Kind, field, format!("{start}: {why}"));
-    let served = cluster.versions_of(&kind.group_kind());
-    let served: Vec<Str> = served.iter().map(|entry| entry.row.api_version()).collect();
-    let instead = served.first().map(|_| format!("; use {}", served.join(" or "))).unwrap_or_default();
-    let emulated = cluster.listers.of("", "pods").settings().versions.emulated;
-    let row = ROWS.iter().find(|row| row.gvk() == kind.as_ref()).filter(|row| !is_custom(&row.group));
-    let gone = row.filter(|row| row.availability.is_gone(emulated));
-    let gone = gone.map(|row| (row.availability.removed, instead.clone()));
-    if let Some((since, instead)) = gone.or_else(|| removed(&api_version, &kind.kind)) {
-        let why = format!("it was removed in v{}{instead}", Minor(since));
-        let finding = Finding { rule: Rule::Deprecation, ..at("apiVersion", &why) };
-        return Ok(Unserved::Other(Found { cause: Cause::Removed(since), ..finding.into() }));
+    let served = Served::of(&cluster.tables, kind);
+    if let Some(found) = served.withheld() {
+        return Ok(Unserved::Other(found));
     }
-    let finding = if let Some(row) = row {
-        at("apiVersion", &format!("{}{instead}", disabled(row, emulated)))
-    } else if let Some(gap) = gaps.of_kind(&kind.group_kind()) {
-        Finding { related: gap.related, ..at("kind", "its CustomResourceDefinition is invalid") }
-    } else if !served.is_empty() {
-        at("apiVersion", &format!("that version is not served{instead}"))
-    } else if is_aggregated(cluster, kind).await? {
-        let message = format!("{api_version} is served by an aggregated server, which was not called");
+    let finding = if let Some(gap) = gaps.of_kind(&kind.group_kind()) {
+        Finding { related: gap.related, ..served.error("kind", "its CustomResourceDefinition is invalid") }
+    } else if served.versions.is_empty() && is_aggregated(cluster, kind).await? {
+        let message = format!("{} is served by an aggregated server, which was not called", kind.api_version());
         Finding { field: "apiVersion".to_owned(), ..unchecked(Rule::Webhook, message, None) }
-    } else if let Some(row) = current_rows().find(|row| row.kind == kind.kind).filter(|_| is_built_in(cluster, kind)) {
-        at("apiVersion", &format!("did you mean {}?", row.api_version()))
-    } else if is_built_in(cluster, kind) {
-        let kinds = cluster.built_in_kinds(&kind.group).unwrap_or_default();
-        let meant = nearest(&kind.kind, kinds.iter().map(Str::as_str));
-        at("kind", &meant.map_or("there is no such kind".to_owned(), |meant| format!("did you mean {meant}?")))
+    } else if let Some(finding) = served.mistaken() {
+        finding
     } else {
         let why = "give its CustomResourceDefinition with --with, or use --schema-location or --ignore-missing-schemas";
-        return Ok(Unserved::WithoutDefinition(at("kind", why).into()));
+        return Ok(Unserved::WithoutDefinition(served.error("kind", why).into()));
     };
     Ok(Unserved::Other(finding.into()))
+}
+
+/// Says why a server does not serve a kind, unless it may only lack a CRD.
+pub fn why_unserved(tables: &RestMapper, kind: &GroupVersionKind) -> Option<Finding> {
+    let served = Served::of(tables, kind);
+    reported(Vec::from_iter(served.withheld())).pop().or_else(|| served.mistaken())
+}
+
+/// What a server has in place of a kind that it does not serve.
+struct Served<'a> {
+    kind: &'a GroupVersionKind,
+    /// The API versions in which it does serve the kind.
+    versions: Vec<Str>,
+    /// The kinds of the group, or `None` if CRDs may define it.
+    built_in_kinds: Option<Vec<Str>>,
+    emulated: u32,
+}
+
+impl<'a> Served<'a> {
+    fn of(tables: &RestMapper, kind: &'a GroupVersionKind) -> Self {
+        let groups: Vec<_> = tables.0.iter().filter_map(|table| table.load().group(&kind.group).cloned()).collect();
+        let entries = groups.iter().flat_map(|rows| rows.entries());
+        let versions =
+            entries.filter(|entry| entry.row.kind == kind.kind).map(|entry| entry.row.api_version()).collect();
+        let built_in = groups.first().filter(|rows| rows.is_built_in());
+        let built_in_kinds = built_in.map(|rows| rows.built_in().map(|entry| entry.row.kind.clone()).collect());
+        let namespaces = tables.kind(GvkRef::new("", "v1", "Namespace")).and_then(|entry| entry.registry.clone());
+        let emulated = namespaces.map_or_else(release, |registry| registry.lister().settings().versions.emulated);
+        Served { kind, versions, built_in_kinds, emulated }
+    }
+
+    fn error(&self, field: &str, why: &str) -> Finding {
+        let (name, version) = (quote(&self.kind.kind), quote(&self.kind.api_version()));
+        error(Rule::Kind, field, format!("no matches for kind {name} in version {version}: {why}"))
+    }
+
+    fn advice(&self) -> String {
+        if self.versions.is_empty() { String::new() } else { format!("; use {}", self.versions.join(" or ")) }
+    }
+
+    /// Returns the error for a built-in kind that is removed, disabled or of a later release.
+    fn withheld(&self) -> Option<Found> {
+        let row = ROWS.iter().find(|row| row.gvk() == self.kind.as_ref()).filter(|row| !is_custom(&row.group));
+        let gone = row.filter(|row| row.availability.is_gone(self.emulated));
+        let gone = gone.map(|row| (row.availability.removed, self.advice()));
+        if let Some((since, instead)) = gone.or_else(|| removed(&self.kind.api_version(), &self.kind.kind)) {
+            let why = format!("it was removed in v{}{instead}", Minor(since));
+            let finding = Finding { rule: Rule::Deprecation, ..self.error("apiVersion", &why) };
+            return Some(Found { cause: Cause::Removed(since), ..finding.into() });
+        }
+        Some(self.error("apiVersion", &format!("{}{}", disabled(row?, self.emulated), self.advice())).into())
+    }
+
+    /// Returns the error for a wrong version, or for a kind that no CRD can define.
+    fn mistaken(&self) -> Option<Finding> {
+        if !self.versions.is_empty() {
+            return Some(self.error("apiVersion", &format!("that version is not served{}", self.advice())));
+        }
+        if self.kind.group.contains('.') && self.built_in_kinds.is_none() {
+            return None;
+        }
+        if let Some(row) = current_rows().find(|row| row.kind == self.kind.kind) {
+            return Some(self.error("apiVersion", &format!("did you mean {}?", row.api_version())));
+        }
+        let meant = nearest(&self.kind.kind, self.built_in_kinds.iter().flatten().map(Str::as_str));
+        let why = meant.map_or("there is no such kind".to_owned(), |meant| format!("did you mean {meant}?"));
+        Some(self.error("kind", &why))
+    }
 }
 
 /// Returns the note for a document that is skipped because its kind has no CRD.
@@ -95,11 +145,6 @@ pub(super) fn is_custom(group: &str) -> bool {
     group.contains('.')
         && !["apiextensions.k8s.io", "apiregistration.k8s.io"].contains(&group)
         && current_rows().all(|row| row.group != group)
-}
-
-/// Returns whether no CRD can define a kind's group.
-fn is_built_in(cluster: &Cluster, kind: &GroupVersionKind) -> bool {
-    !kind.group.contains('.') || cluster.built_in_kinds(&kind.group).is_some()
 }
 
 async fn is_aggregated(cluster: &Cluster, kind: &GroupVersionKind) -> Result<bool, Status> {

@@ -73,7 +73,7 @@ impl Listing {
     /// # Errors
     /// They are over a limit.
     pub fn read(self, reader: &mut Reader) -> Result<Input, InputError> {
-        reader.read_candidates(self.0)
+        reader.read_candidates(self.0).map(|counted| reader.load(counted))
     }
 }
 
@@ -87,9 +87,9 @@ impl Reader {
         self.name(origin)
     }
 
-    /// Returns the files that were left out.
-    pub fn skipped_files(&self) -> impl Iterator<Item = &str> {
-        self.skipped.iter().map(|(file, _)| file.as_str())
+    /// Returns the files that were left out, each with the reason.
+    pub fn skipped_files(&self) -> impl Iterator<Item = (&str, &'static str)> {
+        self.skipped.iter().map(|(file, reason)| (file.as_str(), reason.text()))
     }
 
     /// Gives findings their lines.
@@ -116,7 +116,7 @@ impl Reader {
 /// Returns all values in a file's content, also those that are no manifests, and the warnings about its text.
 ///
 /// # Errors
-/// The first document that cannot be parsed.
+/// The first document that cannot be parsed, or not to its end.
 pub fn values(path: &Path, content: &[u8]) -> Result<(Vec<Value>, Vec<Remark>), Remark> {
     let file = SourceFile::new(path.display().to_string(), content);
     let remark = |offset: Option<usize>, severity, message| {
@@ -125,12 +125,12 @@ pub fn values(path: &Path, content: &[u8]) -> Result<(Vec<Value>, Vec<Remark>), 
     };
     let too_many = || remark(None, Severity::Error, format!("it has more than {MAX_DOCUMENTS} documents"));
     let (mut objects, mut values, mut warnings) = (Vec::new(), Vec::new(), Vec::new());
-    for piece in split::pieces(&file.text, MAX_DOCUMENTS).ok_or_else(too_many)? {
+    for piece in split::pieces(&file, MAX_DOCUMENTS).ok_or_else(too_many)? {
         parse::objects(&file, &piece, &mut objects, usize::MAX);
     }
     for object in objects {
         for finding in object.findings.into_iter().filter(|finding| finding.offset.is_some()) {
-            if object.value.is_none() {
+            if object.value.is_none() || object.has_rest && finding.severity != Severity::Warning {
                 return Err(remark(finding.offset, Severity::Error, finding.message));
             }
             warnings.push(remark(finding.offset, Severity::Warning, finding.message));

@@ -1,6 +1,6 @@
 //! A file's text, and the lines and columns of its offsets.
 
-use std::{collections::HashMap, ops::Range, sync::OnceLock};
+use std::{borrow::Cow, collections::HashMap, ops::Range, sync::OnceLock};
 
 use apimachinery::codec::text;
 
@@ -14,6 +14,8 @@ pub(super) struct SourceFile {
     pub(super) text: String,
     /// The warning for bytes that were not text, and are now U+FFFD.
     pub(super) malformed: Option<String>,
+    /// Whether its lines ended in a carriage return alone.
+    pub(super) has_bare_returns: bool,
     /// Where the name of a document's template is written, by the document's start.
     pub(super) templates: HashMap<usize, Range<usize>>,
     marks: OnceLock<Vec<Position>>,
@@ -38,13 +40,15 @@ impl Position {
 
 impl SourceFile {
     pub(super) fn new(name: String, bytes: &[u8]) -> SourceFile {
-        let (mut text, malformed) = text::decode(bytes);
+        let (mut text, malformed) = text::decode(&without_doubled_returns(bytes));
         if !text.ends_with('\n') {
             text.reserve_exact(1);
             text.push('\n');
         }
         let malformed = malformed.map(|warning| warning.cause);
-        SourceFile { name, is_stdin: false, text, malformed, templates: HashMap::new(), marks: OnceLock::new() }
+        let has_bare_returns = bytes.contains(&b'\r') && !bytes.trim_ascii_end().contains(&b'\n');
+        let (templates, marks) = (HashMap::new(), OnceLock::new());
+        SourceFile { name, is_stdin: false, text, malformed, has_bare_returns, templates, marks }
     }
 
     pub(super) fn position(&self, offset: usize) -> Position {
@@ -70,4 +74,20 @@ impl SourceFile {
     pub(super) fn template(&self, document: &Range<usize>) -> Option<&str> {
         self.templates.get(&document.start).map(|name| &self.text[name.clone()])
     }
+}
+
+/// Makes one line end of CR CR LF, which a second conversion to Windows' line ends leaves. kubectl reads it so, because
+/// it removes one CR when it splits a file into lines, and its parser the other.
+fn without_doubled_returns(bytes: &[u8]) -> Cow<'_, [u8]> {
+    let doubled: &[u8] = match bytes {
+        [0xff, 0xfe, ..] => b"\r\0\r\0\n\0",
+        [0xfe, 0xff, ..] => b"\0\r\0\r\0\n",
+        _ => b"\r\r\n",
+    };
+    if !bytes.contains(&b'\r') {
+        return Cow::Borrowed(bytes);
+    }
+    let width = doubled.len() / 3;
+    let kept = bytes.chunks(width).enumerate().filter(|(index, _)| !bytes[index * width..].starts_with(doubled));
+    kept.flat_map(|(_, unit)| unit).copied().collect()
 }

@@ -197,13 +197,15 @@ impl<'a> Parsed<'a> {
 
     /// Returns the word at an offset.
     fn token(&self, offset: usize) -> Range<usize> {
-        let rest = &self.file.text[offset..self.file.text.floor_char_boundary(self.range.end.min(offset + MAX_AFTER))];
+        let end = self.file.text.floor_char_boundary(self.range.end.min(offset + MAX_AFTER));
+        let rest = self.file.text.get(offset..end).unwrap_or_default();
         offset..offset + rest.find([' ', '\t', '\n', ':']).unwrap_or(rest.len())
     }
 
     /// Returns the line on which a span begins, as far as it is near and in the same document.
     fn excerpt(&self, span: Range<usize>) -> Option<Excerpt> {
-        if self.veil.hides_all() {
+        // The veil knows nothing of the lines between documents.
+        if self.veil.hides_all() || !(self.range.start..=self.range.end).contains(&span.start) {
             return None;
         }
         let text = &self.file.text;

@@ -3,9 +3,11 @@
 //! Values come from the server's YAML reader, which keeps no positions. A document is parsed again for those, into an
 //! outline, only if it has a finding.
 
+mod counted;
 pub mod deploy;
 mod field;
 mod file;
+mod kubectl;
 mod locate;
 mod outline;
 mod parse;
@@ -31,6 +33,7 @@ use apimachinery::Value;
 use regex_automata::meta::Regex;
 
 pub(crate) use self::{
+    counted::Counted,
     file::Position,
     locate::{Located, Locator},
     rendered::Provenance,
@@ -121,6 +124,8 @@ struct Entry {
     /// The path of the item in a `List`, such as `items[2]`, or nothing.
     item: String,
     is_parsed: bool,
+    /// Whether its value is built again when it is loaded.
+    is_shed: bool,
     names_namespace: bool,
     unit: Option<Arc<str>>,
     /// What it was rendered from, with the name of that file.
@@ -149,11 +154,16 @@ impl Reader {
     /// # Errors
     /// A path does not exist, or the input is over a limit.
     pub fn read(&mut self, paths: &[PathBuf]) -> Result<Input, InputError> {
+        self.count(paths).map(|counted| self.load(counted))
+    }
+
+    /// Like [`read`](Self::read), but the documents have yet to be loaded.
+    pub(crate) fn count(&mut self, paths: &[PathBuf]) -> Result<Counted, InputError> {
         self.read_candidates(walk::candidates(&self.allowed.around(paths), paths, &self.ignored)?)
     }
 
-    /// Like [`read`](Self::read), without the patches of kustomizations.
-    pub(crate) fn read_manifests(&mut self, paths: &[PathBuf]) -> Result<Input, InputError> {
+    /// Like [`count`](Self::count), without the patches of kustomizations.
+    pub(crate) fn read_manifests(&mut self, paths: &[PathBuf]) -> Result<Counted, InputError> {
         let boundary = self.allowed.around(paths);
         let mut candidates = walk::candidates(&boundary, paths, &self.ignored)?;
         if self.skips_git_ignored {
@@ -166,7 +176,7 @@ impl Reader {
     }
 
     /// Reads as kubeconform does, to which a missing path is one more invalid document.
-    pub(crate) fn read_existing(&mut self, paths: &[PathBuf]) -> Result<Input, InputError> {
+    pub(crate) fn read_existing(&mut self, paths: &[PathBuf]) -> Result<Counted, InputError> {
         let (found, missing): (Vec<_>, Vec<_>) =
             paths.iter().cloned().partition(|path| path.as_os_str() == "-" || path.try_exists().unwrap_or(true));
         let boundary = self.allowed.around(paths);
@@ -179,7 +189,8 @@ impl Reader {
         self.read_candidates(candidates)
     }
 
-    fn read_candidates(&mut self, candidates: Vec<Candidate>) -> Result<Input, InputError> {
+    fn read_candidates(&mut self, candidates: Vec<Candidate>) -> Result<Counted, InputError> {
+        self.check_sizes(&candidates)?;
         let mut input = Input::default();
         for candidate in candidates {
             let name = self.shown(candidate.name().as_ref());
@@ -207,19 +218,19 @@ impl Reader {
                 }
             }
         }
-        Ok(input)
+        Ok(Counted(input))
     }
 
-    /// Like [`read`](Self::read), for input that must not be empty: a program that failed upstream in a pipe prints
+    /// Like [`read_manifests`](Self::read_manifests), for input that must not be empty: a program that failed upstream in a pipe prints
     /// nothing.
     ///
     /// # Errors
     /// Also if there is no document.
-    pub fn read_some(&mut self, paths: &[PathBuf]) -> Result<Input, InputError> {
+    pub(crate) fn read_some(&mut self, paths: &[PathBuf]) -> Result<Counted, InputError> {
         let before = self.skipped.len();
-        let input = self.read_manifests(paths)?;
+        let Counted(input) = self.read_manifests(paths)?;
         if !input.documents.is_empty() || !input.refused.is_empty() {
-            return Ok(input);
+            return Ok(Counted(input));
         }
         let mut text = match paths {
             [path] if path.as_os_str() == "-" => "standard input".to_owned(),
@@ -313,10 +324,15 @@ impl Reader {
             return Ok(());
         }
         let room = MAX_DOCUMENTS.saturating_sub(self.entries.len());
-        let pieces = split::pieces(&file.text, room).ok_or_else(|| InputError::TooMany(candidate.name()))?;
+        let pieces = split::pieces(&file, room).ok_or_else(|| InputError::TooMany(candidate.name()))?;
         file.templates = pieces.iter().filter_map(|piece| Some((piece.range.start, piece.template.clone()?))).collect();
         let mut objects = Vec::new();
+        let mut has_manifest = !is_found;
         for piece in &pieces {
+            let first = objects.len();
+            if counted::is_long_list(&file.text[piece.range.clone()], room - first) {
+                return Err(InputError::TooMany(file.name));
+            }
             total += parse::objects(&file, piece, &mut objects, room);
             if total > MAX_BYTES {
                 return Err(InputError::TooLarge(file.name));
@@ -324,18 +340,20 @@ impl Reader {
             if objects.len() > room {
                 return Err(InputError::TooMany(file.name));
             }
+            has_manifest = has_manifest || skip::has_manifest(&candidate.path, &file.text, &objects[first..]);
+            counted::shed(&mut objects[first..], total);
         }
-        if is_found && !skip::has_manifest(&candidate.path, &file.text, &objects) {
-            self.skipped.push((file.name, SkipReason::NotManifest));
-        } else {
+        if has_manifest {
             self.bytes = total;
             self.keep(file, objects, input);
+        } else {
+            self.skipped.push((file.name, SkipReason::NotManifest));
         }
         Ok(())
     }
 
     fn keep(&mut self, file: SourceFile, objects: Vec<Object>, input: &mut Input) {
-        for Object { range, item, value, findings, is_refused } in objects {
+        for Object { range, item, value, findings, is_refused, is_shed, .. } in objects {
             let origin = Origin(self.entries.len());
             let names_namespace =
                 value.as_ref().is_some_and(|value| value.str_at(&["metadata", "namespace"]).is_some());
@@ -344,6 +362,7 @@ impl Reader {
                 range,
                 item,
                 is_parsed: value.is_some(),
+                is_shed,
                 names_namespace,
                 unit: None,
                 provenance: None,
@@ -384,6 +403,6 @@ impl Reader {
     pub(crate) fn read_bytes(&mut self, name: &str, bytes: &[u8]) -> Result<Input, InputError> {
         let mut input = Input::default();
         self.add(&Candidate { path: name.into(), kind: Kind::Named }, bytes.to_vec(), &mut input)?;
-        Ok(input)
+        Ok(self.load(Counted(input)))
     }
 }

@@ -1,6 +1,7 @@
 //! The tree of a document's keys and values, with their places in the text. JSON is read as YAML.
 
 use std::{
+    borrow::Cow,
     collections::HashMap,
     ops::{Index, Range},
 };
@@ -78,6 +79,31 @@ fn options() -> Options {
 pub(super) fn syntax_error(text: &str) -> Option<usize> {
     let mut events = Parser::new_from_str_with_options(text, options());
     events.find_map(Result::err)?.marker().byte_offset().map(|at| text.floor_char_boundary(at))
+}
+
+/// Returns the number of items in a `List`, or 0 for another document, without building its values.
+pub(super) fn count_items(text: &str) -> usize {
+    let (mut depth, mut members, mut key) = (0, 0, Cow::Borrowed(""));
+    let (mut items, mut is_list) = (0, false);
+    for (event, _) in Parser::new_from_str_with_options(text, options()).map_while(Result::ok) {
+        let opens = matches!(event, Event::SequenceStart(..) | Event::MappingStart(..));
+        match event {
+            Event::SequenceEnd | Event::MappingEnd => depth -= 1,
+            Event::DocumentEnd => break,
+            _ if depth == 2 && key == "items" => items += 1,
+            Event::Scalar(name, ..) if depth == 1 && members % 2 == 0 => {
+                members += 1;
+                key = name;
+            }
+            value if depth == 1 => {
+                members += 1;
+                is_list |= key == "kind" && matches!(value, Event::Scalar(kind, ..) if kind.ends_with("List"));
+            }
+            _ => {}
+        }
+        depth += usize::from(opens);
+    }
+    if is_list { items } else { 0 }
 }
 
 /// Rewrites what go-yaml accepts and YAML 1.2 does not, so that every offset stays.

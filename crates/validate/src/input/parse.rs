@@ -1,10 +1,10 @@
 //! Turns the text of a document into objects, with the findings that only the text shows.
 
-use std::ops::Range;
+use std::{collections::HashMap, ops::Range};
 
 use apimachinery::{
     Value,
-    codec::yaml::{self, Decoded, YamlError},
+    codec::yaml::{self, Decoded, SyntaxCause, YamlError},
     config::Untyped,
     json::{self, JsonError},
     value::Size,
@@ -32,12 +32,16 @@ pub(super) struct Object {
     pub(super) findings: Vec<Finding>,
     /// Whether it cannot be sent to a server.
     pub(super) is_refused: bool,
+    /// Whether the parser has ignored text after the document.
+    pub(super) has_rest: bool,
+    /// Whether `value` has been cut down to the object's kind and name.
+    pub(super) is_shed: bool,
 }
 
 impl Object {
     pub(super) fn unparsed(range: Range<usize>, offset: Option<usize>, message: String) -> Object {
         let findings = vec![Finding { offset, ..error("", message) }];
-        Object { range, item: String::new(), value: None, findings, is_refused: true }
+        Object { range, item: String::new(), value: None, findings, is_refused: true, has_rest: false, is_shed: false }
     }
 }
 
@@ -52,26 +56,47 @@ pub(super) fn objects(file: &SourceFile, piece: &Piece, objects: &mut Vec<Object
     let (range, text) = (&piece.range, &file.text[piece.range.clone()]);
     let decoded = match piece.bad_separator {
         Some(offset) => Err((offset, "invalid document separator: only a comment may follow ---".to_owned())),
-        None => yaml::decode_fully(text.as_bytes()).map_err(|error| syntax_error(file, range, &error)),
+        None => yaml::decode_first(text.as_bytes()).map_err(|error| syntax_error(file, range, &error)),
     };
-    let Decoded { value, duplicates, warnings } = match decoded {
+    let decoded = match decoded {
         Ok(decoded) => decoded,
         Err((offset, message)) => {
             objects.push(Object::unparsed(range.clone(), Some(offset), message));
             return 0;
         }
     };
+    let rest = decoded.ignored_rest().map(|rest| (file.offset_of_line(range, rest.line), rest.cause));
+    let Decoded { value, duplicates, warnings, .. } = decoded;
+    if let Some((offset, _)) = rest
+        && let Some(first) = overindented_start(file, range, offset)
+    {
+        let line = file.position(offset).line;
+        let message = format!("invalid YAML: this line is indented further than line {line}, which ends the document");
+        objects.push(Object { has_rest: true, ..Object::unparsed(range.clone(), Some(first), message) });
+        return 0;
+    }
     let expanded = if text.contains('*') { Size::of(&value).unwrap_or(Size::LIMIT).bytes } else { 0 };
     let first = objects.len();
-    if !value.is_null() || !warnings.is_empty() {
+    if !value.is_null() || !warnings.is_empty() || rest.is_some() {
         flatten(value, String::new(), range, objects, max);
     }
     let mut findings = Vec::new();
+    if let Some((offset, cause)) = rest {
+        // An empty list has no object that could carry the finding.
+        if objects.len() == first {
+            objects.push(Object::unparsed(range.clone(), Some(offset), cause));
+        } else {
+            findings.push(Finding { severity: Severity::Unchecked, offset: Some(offset), ..error("", cause) });
+        }
+        let last = objects.len() - 1;
+        objects[last].has_rest = true;
+    }
     for warning in warnings {
-        let severity =
-            if warning.cause.starts_with("only the first") { Severity::Unchecked } else { Severity::Warning };
         let offset = Some(file.offset_of_line(range, warning.line));
-        findings.push(Finding { severity, offset, ..error("", warning.cause) });
+        findings.push(Finding { severity: Severity::Warning, offset, ..error("", warning.cause) });
+    }
+    if let Some((offset, obstacle)) = piece.obstacle {
+        findings.push(Finding { severity: Severity::Warning, offset: Some(offset), ..error("", obstacle.message()) });
     }
     if let Some(cause) = &file.malformed
         && let Some(at) = text.find(char::REPLACEMENT_CHARACTER)
@@ -84,6 +109,25 @@ pub(super) fn objects(file: &SourceFile, piece: &Piece, objects: &mut Vec<Object
         distribute(findings, &outline, &mut objects[first..]);
     }
     expanded.saturating_sub(text.len())
+}
+
+/// Returns the offset of a document's first key if that is indented further than the ignored text at `rest`.
+fn overindented_start(file: &SourceFile, range: &Range<usize>, rest: usize) -> Option<usize> {
+    let before = &file.text[range.start..rest];
+    let is_content = |line: &&str| !line.trim().is_empty() && !line.trim_start().starts_with(['#', '%']);
+    let skipped: usize = before.split_inclusive('\n').take_while(|line| !is_content(line)).map(str::len).sum();
+    let content = before[skipped..].trim_start_matches(' ');
+    let is_block = !content.starts_with(['{', '[']) && !content.contains("\n...");
+    let first = rest - content.len();
+    (is_block && file.position(first).column > file.position(rest).column).then_some(first)
+}
+
+/// Returns the values of a document that [`objects`] has accepted, by their items' paths.
+pub(super) fn values(file: &SourceFile, range: &Range<usize>) -> HashMap<String, Value> {
+    let mut objects = Vec::new();
+    let value = yaml::decode(file.text[range.clone()].as_bytes()).expect("it has been decoded before");
+    flatten(value, String::new(), range, &mut objects, usize::MAX);
+    objects.into_iter().filter_map(|object| Some((object.item, object.value?))).collect()
 }
 
 /// Appends an object, or the items of a list of objects.
@@ -116,7 +160,15 @@ fn flatten(value: Value, item: String, range: &Range<usize>, objects: &mut Vec<O
         Some(_) => findings.push(error("items", "Invalid value: must be a list")),
     }
     let is_refused = !findings.is_empty();
-    objects.push(Object { range: range.clone(), item, value: Some(value), findings, is_refused });
+    objects.push(Object {
+        range: range.clone(),
+        item,
+        value: Some(value),
+        findings,
+        is_refused,
+        has_rest: false,
+        is_shed: false,
+    });
 }
 
 /// Returns why no server can be asked about a value.
@@ -192,11 +244,13 @@ fn syntax_error(file: &SourceFile, range: &Range<usize>, error: &YamlError) -> (
         problem = whole.trim_start_matches("yaml: json: ");
     }
     // go-yaml's line for a syntax error is often the one before or after.
-    let is_about_tabs = problem.contains("tab ") || problem.contains("cannot start any token");
+    let is_about_tabs = error.cause() == Some(SyntaxCause::Tab);
     let found = if is_about_tabs { outline::syntax_error(text) } else { outline::syntax_error(&outline::mended(text)) };
     let offset = found.map_or_else(|| file.offset_of_line(range, line), |at| (range.start + at).min(last));
-    let hint = if is_about_tabs && (file.text[..offset].ends_with('\t') || file.text[offset..].starts_with('\t')) {
+    let hint = if is_about_tabs {
         " (indent with spaces, not tabs)"
+    } else if error.cause() == Some(SyntaxCause::BlockIndentation) {
+        " (the block's text is indented less than an empty line before it, or than its header says)"
     } else if text.contains("{{") {
         " (if this is a template, validate its output instead)"
     } else {

@@ -6,7 +6,7 @@ use std::{
 };
 
 use super::{
-    Entry, Input, InputError, MAX_DOCUMENTS, Reader, SkipReason,
+    Counted, Entry, Input, InputError, MAX_DOCUMENTS, Reader, SkipReason,
     file::SourceFile,
     parse::Object,
     walk::{self, Candidate, Kind},
@@ -74,14 +74,14 @@ impl Reader {
     /// Reads a file as one that was found in a directory.
     pub(crate) fn read_source(&mut self, boundary: &Boundary, path: &Path) -> Result<Input, InputError> {
         let kind = if boundary.contains(path) { Kind::Found } else { Kind::Outside };
-        self.read_candidates(vec![Candidate { path: path.to_owned(), kind }])
+        self.read_candidates(vec![Candidate { path: path.to_owned(), kind }]).map(|counted| self.load(counted))
     }
 
     /// Reads the output of a renderer.
     pub(crate) fn read_rendered(&mut self, directory: &Path, bytes: Vec<u8>) -> Result<Input, InputError> {
         let mut input = Input::default();
         self.add(&Candidate { path: directory.to_owned(), kind: Kind::Named }, bytes, &mut input)?;
-        Ok(input)
+        Ok(self.load(Counted(input)))
     }
 
     pub(crate) fn set_provenance(&mut self, origin: Origin, provenance: Provenance) {

@@ -35,6 +35,10 @@ const TOOL_GROUPS: &[&str] = &[
     "skaffold",
 ];
 
+/// The keys that every manifest has, and those of which most have one.
+const HEAD: &[&str] = &["apiVersion", "kind", "metadata"];
+const BODY: &[&str] = &["spec", "data", "stringData", "items", "rules", "roleRef"];
+
 /// Why a file was not read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SkipReason {
@@ -72,7 +76,10 @@ pub(super) fn has_manifest(path: &Path, text: &str, objects: &[Object]) -> bool 
     let name = path.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
     let is_of_tool = TOOL_FILES.iter().any(|start| name.starts_with(start));
     objects.iter().any(|object| match &object.value {
-        None => !is_of_tool || has_manifest_keys(&text[object.range.clone()]),
+        // What was parsed may be a single line of it.
+        _ if object.has_rest && has_manifest_keys(&text[object.range.clone()], is_of_tool) => true,
+        None if object.has_rest => false,
+        None => !is_of_tool || has_manifest_keys(&text[object.range.clone()], is_of_tool),
         Some(value) if configures_tool(value) => false,
         Some(value) if is_of_tool => value.get("metadata").is_some() && value.get("apiVersion").is_some(),
         Some(Value::Array(items)) => items.iter().any(resembles_manifest),
@@ -80,9 +87,22 @@ pub(super) fn has_manifest(path: &Path, text: &str, objects: &[Object]) -> bool 
     })
 }
 
-/// Returns whether a document that cannot be parsed has the keys of a manifest.
-fn has_manifest_keys(text: &str) -> bool {
-    ["apiVersion:", "kind:", "metadata:"].iter().all(|key| text.lines().any(|line| line.starts_with(key)))
+/// Judges the raw text of a document that cannot be parsed to its end, and whose indentation may be wrong. Another tool's
+/// file may hold manifests as values, so there all keys of one must be as far left as the first line.
+fn has_manifest_keys(text: &str, is_of_tool: bool) -> bool {
+    let indentation = |line: &str| line.len() - line.trim_start().len();
+    let lines = || text.lines().filter(|line| !line.trim().is_empty() && !line.trim_start().starts_with('#'));
+    let top = lines().next().map_or(0, indentation);
+    let outer = lines().filter(|line| !is_of_tool || indentation(line) <= top);
+    let mut keys = Value::object();
+    for part in outer.flat_map(|line| line.split(['{', ','])) {
+        let key = part.split_once(':').map_or("", |(key, _)| key).trim_matches(|c: char| !c.is_ascii_alphabetic());
+        if let Some(known) = HEAD.iter().chain(BODY).find(|known| known.eq_ignore_ascii_case(key)) {
+            keys.set(&[*known], true);
+        }
+    }
+    let has_head = HEAD.iter().all(|key| keys.get(key).is_some());
+    if is_of_tool { has_head } else { resembles_manifest(&keys) }
 }
 
 fn configures_tool(value: &Value) -> bool {
@@ -106,7 +126,7 @@ fn resembles_manifest(value: &Value) -> bool {
         value.as_object().is_some_and(|members| members.keys().any(|key| is_one(key)))
     };
     let (version, kind) = (has(&["apiVersion"]), has(&["kind"]));
-    let body = has(&["spec", "data", "stringData", "items", "rules", "roleRef"]);
+    let body = has(BODY);
     version && kind
         || (version || kind) && (body || has(&["metadata"]))
         || body && value.at(&["metadata", "name"]).is_some()

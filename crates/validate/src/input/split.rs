@@ -6,6 +6,11 @@ use std::ops::Range;
 
 use serde::de::IgnoredAny;
 
+use super::{
+    file::SourceFile,
+    kubectl::{self, Obstacle},
+};
+
 /// How Helm begins the comment that names a document's template.
 const SOURCE: &str = "# Source: ";
 
@@ -16,10 +21,13 @@ pub(super) struct Piece {
     pub(super) bad_separator: Option<usize>,
     /// The name in Helm's comment before it.
     pub(super) template: Option<Range<usize>>,
+    /// The first thing in or beside it that kubectl cannot read, with its offset.
+    pub(super) obstacle: Option<(usize, Obstacle)>,
 }
 
 /// Returns the documents that have more than comments, or `None` if there are more than `max`.
-pub(super) fn pieces(text: &str, max: usize) -> Option<Vec<Piece>> {
+pub(super) fn pieces(file: &SourceFile, max: usize) -> Option<Vec<Piece>> {
+    let text = &*file.text;
     let mut splitter =
         Splitter { text, max, pieces: Vec::new(), start: 0, content: None, bad_separator: None, template: None };
     let (mut end, mut follows_brace) = (0, false);
@@ -51,6 +59,7 @@ pub(super) fn pieces(text: &str, max: usize) -> Option<Vec<Piece>> {
         follows_brace = trimmed.ends_with('}');
     }
     splitter.close(end, end)?;
+    kubectl::mark_obstacles(file, &mut splitter.pieces);
     Some(splitter.pieces)
 }
 
@@ -102,7 +111,7 @@ impl Splitter<'_> {
     fn push(&mut self, end: usize) -> Option<()> {
         let start = end - self.text[self.start..end].trim_start_matches('\u{feff}').len();
         let (bad_separator, template) = (self.bad_separator.take(), self.template.clone());
-        self.pieces.push(Piece { range: start..end, bad_separator, template });
+        self.pieces.push(Piece { range: start..end, bad_separator, template, obstacle: None });
         (self.pieces.len() <= self.max).then_some(())
     }
 }

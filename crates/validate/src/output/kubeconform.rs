@@ -10,7 +10,7 @@ use serde::Serialize;
 use super::{buffered, headline, json::write_pretty, junit::escaped, sorted, visible};
 use crate::{
     input::{Located, Locator, Reader},
-    outcome::{Identity, Outcome, Rule, Severity, Verdict},
+    outcome::{Finding, Identity, Outcome, Rule, Severity, Verdict},
 };
 
 /// A report in one of kubeconform's formats.
@@ -116,16 +116,14 @@ impl<'a> KubeconformReport<'a> {
     fn resource(&self, outcome: &'a Outcome, mut findings: Vec<Located<'_>>) -> Resource<'a> {
         let Identity { api_version, kind, namespace, name } = &outcome.identity;
         let is_generated = findings.iter().any(|located| located.field == "metadata.generateName");
-        let is_removed = findings.iter().any(|located| {
-            located.finding.rule == Rule::Deprecation && located.finding.severity == Severity::Unchecked
-        });
+        let has_gap = outcome.findings.iter().any(leaves_values_unchecked);
         findings.retain(|located| located.finding.severity == Severity::Error);
         let (status, msg) = match (outcome.verdict, findings.iter().rev().find_map(|located| failure(located, kind))) {
             (Verdict::Invalid, Some(why)) => (Status::Error, why),
             (Verdict::Invalid, None) => {
                 (Status::Invalid, findings.iter().map(headline).collect::<Vec<_>>().join(" - "))
             }
-            (verdict, _) if verdict == Verdict::Skipped || is_removed => (Status::Skipped, String::new()),
+            (verdict, _) if verdict == Verdict::Skipped || has_gap => (Status::Skipped, String::new()),
             _ => (Status::Valid, String::new()),
         };
         let cause = |located: Located<'_>| Cause { path: pointer(&located.field), msg: located.message };
@@ -172,6 +170,13 @@ impl<'a> KubeconformReport<'a> {
             "Summary: {found} found {source} - Valid: {valid}, Invalid: {invalid}, Errors: {errors}, Skipped: {skipped}"
         )
     }
+}
+
+/// Returns whether a finding says that some of the document itself was not checked. What admission would say depends on
+/// the rest of a cluster, which kubeconform does not judge either.
+fn leaves_values_unchecked(finding: &Finding) -> bool {
+    let is_of_cluster = finding.rule == Rule::Admission || finding.rule == Rule::Webhook && finding.field.is_empty();
+    finding.severity == Severity::Unchecked && !is_of_cluster
 }
 
 /// Returns kubeconform's words for an error that keeps it from using a schema.

@@ -381,7 +381,7 @@ pub(super) fn take_origin(object: &mut Value) -> Option<String> {
     if object.at(&["metadata", "annotations"]) == Some(&Value::object()) {
         object.remove_at(&["metadata", "annotations"]);
     }
-    yaml::decode_fully(origin.as_str()?.as_bytes()).ok()?.value.str_at(&["path"]).map(str::to_owned)
+    yaml::decode_first(origin.as_str()?.as_bytes()).ok()?.value.str_at(&["path"]).map(str::to_owned)
 }
 
 /// Returns the documents of an object's kind whose names are closest to its own, which may have gained a prefix.

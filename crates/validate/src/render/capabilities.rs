@@ -50,7 +50,7 @@ pub(super) fn defined_in(printed: &str) -> Apis {
     let documents = printed
         .split("\n---\n")
         .filter(|text| text.contains("CustomResourceDefinition") || text.contains("APIService"));
-    let decoded = documents.filter_map(|text| yaml::decode_fully(text.as_bytes()).ok());
+    let decoded = documents.filter_map(|text| yaml::decode_first(text.as_bytes()).ok());
     decoded.flat_map(|decoded| defined_apis([&decoded.value].into_iter())).collect()
 }
 

@@ -54,7 +54,7 @@ pub(super) fn disable_templates(copy: &Path) -> io::Result<()> {
     for file in ["Chart.yaml", "requirements.yaml"].map(|name| copy.join(name)) {
         if !file.is_symlink()
             && let Ok(content) = fs::read(&file)
-            && let Ok(mut about) = yaml::decode_fully(&content)
+            && let Ok(mut about) = yaml::decode_first(&content)
             && about.value.remove_at(&["dependencies"]).is_some()
         {
             fs::write(file, json::encode_text(&about.value))?;

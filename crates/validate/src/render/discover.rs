@@ -184,7 +184,7 @@ fn needs_other_tool(tree: &Tree, values: &Path) -> bool {
 
 /// Returns whether a text fails to be YAML because of a template's actions. Braces in its strings are no such cause.
 pub(super) fn is_template(text: &str) -> bool {
-    let is_yaml = |text: &str| yaml::decode_fully(text.as_bytes()).is_ok();
+    let is_yaml = |text: &str| yaml::decode_first(text.as_bytes()).is_ok();
     if !text.contains("{{") || is_yaml(text) {
         return false;
     }

@@ -50,7 +50,7 @@ impl PostRenderers {
         fs::create_dir_all(top.join("0"))?;
         for document in format!("\n{printed}").split("\n---\n# Source: ").skip(1) {
             let (source, body) = document.split_once('\n').unwrap_or((document, ""));
-            let object = yaml::decode_fully(body.as_bytes()).map(|decoded| decoded.value).unwrap_or_default();
+            let object = yaml::decode_first(body.as_bytes()).map(|decoded| decoded.value).unwrap_or_default();
             let meta = Meta::of(&object);
             let is_new = seen.insert([text(&object, &["kind"]), meta.namespace(), meta.name()].join("/"));
             // kustomize refuses the hooks that have no name of their own. What is no template is in `crds`.
@@ -63,7 +63,7 @@ impl PostRenderers {
             }
         }
         for document in String::from_utf8_lossy(&self.build(renderer, &top, sources.len())?).split("\n---\n") {
-            let decoded = yaml::decode_fully(format!("{document}\n").as_bytes());
+            let decoded = yaml::decode_first(format!("{document}\n").as_bytes());
             let mut object = decoded.map_err(|error| io::Error::other(error.to_string()))?.value;
             let index = take_origin(&mut object)
                 .and_then(|path| path.strip_prefix("../0/")?.strip_suffix(".yaml")?.parse::<usize>().ok());

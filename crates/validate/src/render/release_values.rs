@@ -78,7 +78,7 @@ impl ReleaseValues {
             return Ok(());
         };
         // The parser's message may quote the text.
-        let parsed = yaml::decode_fully(content.as_bytes()).ok().map(|decoded| decoded.value);
+        let parsed = yaml::decode_first(content.as_bytes()).ok().map(|decoded| decoded.value);
         let parsed = parsed.filter(|value| value.is_null() || value.as_object().is_some());
         let mut parsed = parsed.ok_or_else(|| refused("is not a mapping in YAML"))?;
         if parsed.at(&["sops", "mac"]).is_some() {

@@ -62,7 +62,8 @@ fn read_admission(boundary: &Boundary, file: &Path) -> io::Result<Value> {
     boundary.check(file)?;
     let refused = |why: String| io::Error::other(format!("{}: {why}", file.display()));
     let text = read_text(file).map_err(refused)?;
-    let decoded = yaml::decode_fully(text.as_bytes()).map_err(|error| refused(error.to_string()))?;
+    let mut decoded = yaml::decode_first(text.as_bytes()).map_err(|error| refused(error.to_string()))?;
+    decoded.warnings.extend(decoded.ignored_rest());
     // The server must not find anything in it that is not seen here.
     if let Some(why) = decoded.duplicates.or(decoded.warnings.into_iter().next().map(|warning| warning.cause)) {
         return Err(refused(why));

@@ -148,7 +148,8 @@ impl Settings {
     }
 
     fn parse(text: &str) -> Result<Settings, String> {
-        let mut decoded = yaml::decode_fully(text.as_bytes()).map_err(|error| error.to_string())?;
+        let mut decoded = yaml::decode_first(text.as_bytes()).map_err(|error| error.to_string())?;
+        decoded.warnings.extend(decoded.ignored_rest());
         if let Some(why) =
             decoded.duplicates.filter(|_| !text.contains("<<")).or(decoded.warnings.pop().map(|warning| warning.cause))
         {

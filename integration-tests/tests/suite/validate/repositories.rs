@@ -184,6 +184,13 @@ fn reports_suit_their_readers() {
 #[test]
 fn link_behaves_as_kubeconform() {
     let tree = Tree::new(&format!("\n== a.yaml\n{0}\n---\n{0}", web("1", "typo: 1")));
+    tree.write("variable.yaml", &web("'${COUNT}'", ""));
+    tree.write(
+        "encrypted.yaml",
+        "{apiVersion: v1, kind: Secret, metadata: {name: a}, data: {a: 'ENC[b]'}, sops: {mac: c}}",
+    );
+    tree.write("cut.yaml", "{apiVersion: v1, kind: ConfigMap, metadata: {name: a}}\n...\ndata: 1");
+    tree.write("class.yaml", "{apiVersion: v1, kind: Pod, metadata: {name: a}, spec: {priorityClassName: a, containers: [{name: a, image: a}]}}");
     let link = tree.0.path().join("kubeconform");
     std::os::unix::fs::symlink(integration_tests::binary(), &link).expect("a link");
     for (line, status, words) in [
@@ -192,6 +199,8 @@ fn link_behaves_as_kubeconform() {
             0,
             "Summary: 2 resources found in 1 file - Valid: 2, Invalid: 0, Errors: 0, Skipped: 0\n",
         ),
+        ("-summary variable.yaml encrypted.yaml cut.yaml", 0, "Valid: 0, Invalid: 0, Errors: 0, Skipped: 3\n"),
+        ("-summary class.yaml", 0, "Valid: 1, "),
         ("-n=8 -strict a.yaml", 1, "a.yaml - Deployment web is invalid: "),
         ("-strict -output json a.yaml", 1, r#""path": "/spec/template/spec/containers/0/typo""#),
         ("-kubernetes-version 1.20.0 -output tap a.yaml", 0, "ok 2 - a.yaml (apps/v1/Deployment//web)\n1..2\n"),

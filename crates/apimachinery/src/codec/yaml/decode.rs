@@ -42,8 +42,18 @@ pub struct Decoded {
     /// Duplicate mapping keys, as a single strict decoding error in go-yaml's format
     /// (`yaml: unmarshal errors:\n  line 6: key "a" already set in map`).
     pub duplicates: Option<String>,
-    /// What go-yaml drops or changes silently: further documents, keys such as `on`, binary data that is not text.
+    /// What go-yaml changes silently: keys such as `on`, and binary data that is not text.
     pub warnings: Vec<Warning>,
+    /// The line on which the stream goes on with more than empty documents. go-yaml drops that silently.
+    pub rest: Option<usize>,
+}
+
+impl Decoded {
+    /// Returns the warning that the [`rest`](Self::rest) is ignored, if there is one.
+    pub fn ignored_rest(&self) -> Option<Warning> {
+        let cause = || "only the first YAML document is read, and the rest is ignored".to_owned();
+        self.rest.map(|line| Warning { line, cause: cause() })
+    }
 }
 
 /// Decodes the first document and ignores the rest of the stream. Empty input is `null`, the last duplicate key wins,
@@ -57,21 +67,32 @@ pub fn decode(bytes: &[u8]) -> Result<Value, YamlError> {
 
 /// Like [`decode`], and also returns [`Decoded::duplicates`].
 pub fn decode_strict(bytes: &[u8]) -> Result<(Value, Option<String>), YamlError> {
-    decode_fully(bytes).map(|decoded| (decoded.value, decoded.duplicates))
+    decode_first(bytes).map(|decoded| (decoded.value, decoded.duplicates))
+}
+
+/// Like [`decode_first`], for a request's body, in which only empty documents may follow the first. Differs: upstream
+/// ignores the rest, and reports success.
+pub fn decode_fully(bytes: &[u8]) -> Result<Decoded, YamlError> {
+    let decoded = decode_first(bytes)?;
+    let Some(line) = decoded.rest else { return Ok(decoded) };
+    Err(YamlError::new(format!(
+        "line {line}: text follows the first document; send each object in a request of its own, and check the indentation"
+    )))
 }
 
 /// Like [`decode`], and also reports what is lost.
-pub fn decode_fully(bytes: &[u8]) -> Result<Decoded, YamlError> {
+pub fn decode_first(bytes: &[u8]) -> Result<Decoded, YamlError> {
     let report =
         |lines: Vec<String>| (!lines.is_empty()).then(|| format!("yaml: unmarshal errors:\n  {}", lines.join("\n  ")));
     if let Some((value, has_duplicates)) = json::decode(bytes) {
         let lines = if has_duplicates { json::duplicates(bytes, MAX_DUPLICATES) } else { Vec::new() };
-        return Ok(Decoded { value, duplicates: report(lines), warnings: Vec::from_iter(replaced_in_json(bytes)) });
+        let warnings = Vec::from_iter(replaced_in_json(bytes));
+        return Ok(Decoded { value, duplicates: report(lines), warnings, rest: None });
     }
     read(bytes, |source| {
-        let Decoder { value, warnings, has_duplicates, .. } = Decoder::new(source, false).document()?;
+        let Decoder { value, warnings, has_duplicates, rest, .. } = Decoder::new(source, false).document()?;
         let lines = if has_duplicates { Decoder::new(source, true).document()?.duplicates } else { Vec::new() };
-        Ok(Decoded { value, duplicates: report(lines), warnings })
+        Ok(Decoded { value, duplicates: report(lines), warnings, rest })
     })
 }
 
@@ -137,6 +158,7 @@ struct Decoder<'a> {
     has_duplicates: bool,
     duplicates: Vec<String>,
     warnings: Vec<Warning>,
+    rest: Option<usize>,
     /// The line of the current event.
     line: usize,
     /// The first non-syntax error, deferred because go-yaml parses the whole document first.
@@ -158,6 +180,7 @@ impl<'a> Decoder<'a> {
             has_duplicates: false,
             duplicates: Vec::new(),
             warnings: Vec::new(),
+            rest: None,
             line: 1,
             failure: None,
             value: Value::Null,
@@ -177,8 +200,7 @@ impl<'a> Decoder<'a> {
         if let Some(failure) = self.failure.take() {
             return Err(failure);
         }
-        let cause = || "only the first YAML document is read, and the rest is ignored".to_owned();
-        self.warnings.extend(further_content(&mut parser).map(|line| Warning { line, cause: cause() }));
+        self.rest = further_content(&mut parser);
         Ok(self)
     }
 

@@ -12,11 +12,26 @@ pub struct YamlError {
     text: String,
     /// The line, if the text does not name it.
     line: Option<usize>,
+    cause: Option<SyntaxCause>,
+}
+
+/// The cause of a syntax error, where go-yaml's message does not tell it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SyntaxCause {
+    /// A tab stands where only spaces may.
+    Tab,
+    /// The first text of a block scalar is indented less than an empty line before it, or than its header says.
+    BlockIndentation,
 }
 
 impl YamlError {
     pub(super) fn new(text: impl Into<String>) -> Self {
-        YamlError { prefix: "yaml: ", text: text.into(), line: None }
+        YamlError { prefix: "yaml: ", text: text.into(), line: None, cause: None }
+    }
+
+    /// Returns the cause, if it is one of those that the message does not tell.
+    pub fn cause(&self) -> Option<SyntaxCause> {
+        self.cause
     }
 
     /// Marks an error of the conversion to JSON, which is not go-yaml's.
@@ -47,25 +62,48 @@ impl YamlError {
 
     /// Creates the error for a file in YAML's JSON subset from the message of the JSON parser, which names no line.
     pub(crate) fn of_json(message: &str, line: usize) -> Self {
-        YamlError { prefix: "", text: format!("{message} (line {line})"), line: None }
+        YamlError { prefix: "", text: format!("{message} (line {line})"), line: None, cause: None }
     }
 
     /// Converts a scanner or parser error. `flow` is the enclosing flow collection (`[` or `{`).
     ///
     /// go-yaml numbers lines from 0 in parser errors and from 1 in scanner errors, and omits line 0.
     pub(super) fn from_scan(error: &ScanError, source: &str, flow: Option<char>) -> Self {
-        let (text, layer, place) = words(error.kind(), source, flow);
+        let cause = cause(error, source);
+        let kind = match (error.kind(), cause) {
+            (ErrorKind::InvalidBlockScalarIndent, Some(SyntaxCause::BlockIndentation)) => {
+                &ErrorKind::InvalidIndentation
+            }
+            (kind, _) => kind,
+        };
+        let (text, layer, place) = words(kind, source, flow);
         let line = match place {
             Place::Here => error.marker().line().saturating_sub(1),
             Place::NextLine => error.marker().line(),
             Place::EndOfText => source.matches('\n').count(),
             Place::End => source.lines().count(),
         };
-        match (line, layer) {
+        let error = match (line, layer) {
             (0, _) => YamlError::new(text),
             (line, Layer::Parser) => YamlError::new(format!("line {line}: {text}")),
             (line, Layer::Scanner) => YamlError::new(format!("line {}: {text}", line + 1)),
-        }
+        };
+        YamlError { cause, ..error }
+    }
+}
+
+fn cause(error: &ScanError, source: &str) -> Option<SyntaxCause> {
+    use ErrorKind as K;
+    let next = error.marker().byte_offset().and_then(|at| source.as_bytes().get(at));
+    match error.kind() {
+        K::InvalidBlockScalarIndent if next != Some(&b'\t') => Some(SyntaxCause::BlockIndentation),
+        K::InvalidBlockScalarIndent
+        | K::TabNotAllowed
+        | K::TabInBlockIndentation
+        | K::TabInIndentation
+        | K::TabInPlainScalar
+        | K::TabAtBlockScalarStart => Some(SyntaxCause::Tab),
+        _ => None,
     }
 }
 

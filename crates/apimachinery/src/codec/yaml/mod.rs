@@ -18,8 +18,8 @@ mod style;
 #[cfg(test)]
 mod tests;
 
-pub use decode::{Decoded, decode, decode_fully, decode_strict};
+pub use decode::{Decoded, decode, decode_first, decode_fully, decode_strict};
 pub use encode::encode;
-pub use error::YamlError;
+pub use error::{SyntaxCause, YamlError};
 pub(crate) use lines::lines;
 pub use stream::{SeparatorError, documents};

@@ -64,6 +64,8 @@ fn errors_read_like_go_yamls() {
         ("a: 1\nb\nc: 2\n", "yaml: line 3: could not find expected ':'"),
         ("x: [a, b\nc: d\n", "yaml: line 1: did not find expected ',' or ']'"),
         ("not: [closed", "yaml: line 1: did not find expected ',' or ']'"),
+        ("b:\n  a: |\n      \n    x\n", "yaml: line 3: did not find expected key"),
+        ("b:\n  a: |2\n   \tx\n", "yaml: line 3: found a tab character where an indentation space is expected"),
         ("a: b: c", "yaml: mapping values are not allowed in this context"),
         ("a: *nope", "yaml: unknown anchor 'nope' referenced"),
         ("a: &x {b: *x}", "yaml: anchor 'x' value contains itself"),
@@ -189,18 +191,27 @@ fn utf16_and_touching_comments_are_read() {
 #[test]
 fn losses_are_reported() {
     let check = |text: &str, expect: &[&str]| {
-        let warnings = super::decode_fully(text.as_bytes()).expect(text).warnings;
+        let warnings = super::decode_first(text.as_bytes()).expect(text).warnings;
         assert_eq!(warnings.iter().map(ToString::to_string).collect::<Vec<_>>(), expect, "{text}");
     };
-    let rest = "line 3: only the first YAML document is read, and the rest is ignored";
-    check("a: 1\n---\nb: 2\n", &[rest]);
-    check("a: 1\n...\nb: 2\n", &[rest]);
-    check("{\"a\": 1}\n\n{\"b\": 2}\n", &[rest]);
-    check("---\na: 1\n---\n# nothing\n---\n...\n", &[]);
     check("on: a\n80: b\ntrue: c\n'no': d", &["line 1: the unquoted key on is read as \"true\""]);
     check("a: ?b\nc: [?d]", &["line 2: a leading ? inside [] or {} is read as text, but not by kubectl: quote it"]);
     check("1.10: a", &["line 1: the unquoted key 1.10 is read as \"1.1\""]);
     check("a: !!binary /w==", &["line 1: !!binary data that is not valid UTF-8 is replaced with U+FFFD"]);
+}
+
+#[test]
+fn body_has_one_document() {
+    for text in
+        ["a: 1\n---\nb: 2\n", "a: 1\n...\nb: 2\n", "{\"a\": 1}\n\n{\"b\": 2}\n", " a: 1\n\nb: 2", "---\n---\na: 1"]
+    {
+        assert_eq!(decode_first(text.as_bytes()).expect(text).rest, Some(3), "{text}");
+        assert!(decode_fully(text.as_bytes()).expect_err(text).to_string().starts_with("yaml: line 3: text follows"));
+    }
+    for rest in ["---", "---\n# nothing\n---\n...\n", "...\n", "--- # end\r\n \r\n", "---\nnull\n", "---\n\t\n"] {
+        let text = format!("---\na: 1\n{rest}");
+        assert_eq!(decode_fully(text.as_bytes()).expect(rest).value, object! {"a" => 1});
+    }
 }
 
 /// Checks that a document's member `a`, written as `text`, has this JSON value.

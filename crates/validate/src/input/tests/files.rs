@@ -39,6 +39,14 @@ fn only_clear_non_manifests_are_skipped() {
         ("a.yaml", "metadata: {name: a}\nspec: {}", "Invalid"),
         ("a.yaml", "apiversion: v1\nKind: Pod", "Invalid"),
         ("a.yaml", "a: [", "Invalid"),
+        ("a.yaml", " apiVersion: v1\nkind: Pod\nmetadata: {name: a}", "Invalid"),
+        ("a.yaml", "# a\n   kind: Pod\n  \"apiVersion\": v1", "Invalid"),
+        ("a.yaml", "A pod\n# for tests\napiVersion: v1\nkind: Pod", "Invalid"),
+        ("a.yaml", "a: 1\n...\n{apiVersion: v1, kind: Pod}", "Invalid"),
+        ("a.yaml", " apiVersion: v1\n kind: List\n items: []\nmetadata: {}", "Invalid"),
+        ("a.yaml", " version: 3\nservices: {}", "NotManifest"),
+        ("values.yaml", " a: 1\nextra:\n- apiVersion: v1\n  kind: Pod\n  metadata: {}", "NotManifest"),
+        ("values-map.yaml", " apiVersion: v1\nkind: ConfigMap\nmetadata: {}", "Invalid"),
         ("a.yaml", "a: {{ .b }}", "Invalid"),
         ("a.json", r#"[{"apiVersion": "v1", "kind": "Pod"}]"#, "Invalid"),
         ("Chart.yaml", "apiVersion: v2\nname: a", "NotManifest"),
@@ -79,6 +87,6 @@ fn templates_alone_are_no_input() {
     let root = tree(&[("Chart.yaml", "name: a"), ("templates/a.yaml", "kind: {{ .kind }}")]);
     assert_eq!(visit(root.path(), &["templates"], &[]), ["templates/a.yaml HelmTemplate"]);
     assert_eq!(visit(root.path(), &["templates/a.yaml"], &[]), ["templates/a.yaml Invalid"]);
-    let error = Reader::default().read_some(&[root.path().into()]).unwrap_err().to_string();
+    let error = Reader::default().read_some(&[root.path().into()]).err().unwrap().to_string();
     assert!(error.contains("(files skipped: 2); for a chart, use --render, or pipe"), "{error}");
 }

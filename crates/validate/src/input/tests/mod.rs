@@ -1,6 +1,8 @@
 //! Tests of the reader, and of the places that it finds.
 
 mod files;
+mod kubectl;
+mod limits;
 mod positions;
 mod secrets;
 
@@ -46,10 +48,10 @@ fn documents_split_as_in_kubectl() {
         "apiVersion: v1\nkind: A\n---\napiVersion: v1\nkind: B".to_owned(),
         "---\n# a\n--- # b\n  apiVersion: v1\n  kind: A\n...\n---\nnull\n---\t\napiVersion: v1\nkind: B\n---"
             .to_owned(),
-        "\u{feff}apiVersion: v1\rkind: A\r\u{feff}---\r\u{feff}apiVersion: v1\rkind: B\r".to_owned(),
+        "\u{feff}apiVersion: v1\r\nkind: A\r\n---\r\n\u{feff}apiVersion: v1\r\nkind: B\r".to_owned(),
         "{\n\tapiVersion: v1,\n\tkind: A,\n}\n---\n{apiVersion: v1, kind: B}".to_owned(),
         format!("{a}{b}"),
-        format!(" {a}\n\n{b} # end"),
+        format!(" {a}\n\n{b}"),
         format!("# a\n{a}\n---\n{b}\n"),
         format!("apiVersion: v1\nkind: List\nitems:\n- {a}\n- apiVersion: v1\n  kind: BList\n  items: [{{}}]"),
     ] {
@@ -69,6 +71,12 @@ fn mistakes_spare_other_documents() {
         ("a:\n\tb: 1", "5:2 |invalid YAML: found character that cannot start any token (indent with spaces, not tabs)"),
         ("// a\n{\"a\": 1,\n\"b\": 2}", "4:1 |invalid JSON: invalid character '/' looking for beginning of value"),
         ("a: 1\nb: \"x\nc: 2", "5:4 |invalid YAML: found unexpected end of stream"),
+        (" a: 1\nb: 2", "4:2 |invalid YAML: this line is indented further than line 5, which ends the document"),
+        (
+            "a: |\n    \n  b",
+            "6:3 |invalid YAML: did not find expected key (the block's text is indented less than an empty line before \
+             it, or than its header says)",
+        ),
         ("a: 1\nb: *c", "5:1 |invalid YAML: unknown anchor"),
         ("a: 1\nb: .inf", "5:1 |invalid YAML: unsupported value: +Inf"),
         ("a: 1\nb: \x07", "5:4 |invalid YAML: control characters are not allowed"),
@@ -165,7 +173,8 @@ fn hostile_documents_are_refused() {
     assert!(read(format!("a: {}", "[".repeat(20_000)), &[])[0].contains("max depth"));
     let lists = (0..20).fold("{}".to_owned(), |inner, _| format!("{{apiVersion: v1, kind: List, items: [{inner}]}}"));
     assert!(read(lists, &[])[0].contains("nested more than 16 deep"));
-    assert!(split::pieces("a\n---\nb\n", 2).is_some() && split::pieces("a\n---\n{}{}\n", 2).is_none());
+    let fits = |text: &str| split::pieces(&SourceFile::new(String::new(), text.as_bytes()), 2).is_some();
+    assert!(fits("a\n---\nb\n") && !fits("a\n---\n{}{}\n"));
 
     // A small file is over the limit with what its aliases repeat.
     let mut reader = Reader { bytes: MAX_BYTES - 5000, ..Reader::default() };

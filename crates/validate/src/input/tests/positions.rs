@@ -200,7 +200,8 @@ fn compare(Writer { text, faults, duplicates, .. }: &Writer, file: &[u8]) -> Res
     let located = Locator::new(&reader, &outcomes).locate(outcomes.last().unwrap());
 
     let (own, planted): (Vec<_>, Vec<_>) = located.iter().partition(|found| found.finding.offset.is_some());
-    let own: Vec<Position> = own.iter().map(|found| found.position.unwrap()).collect();
+    let own = own.iter().filter(|found| !found.message.starts_with("kubectl cannot read"));
+    let own: Vec<Position> = own.map(|found| found.position.unwrap()).collect();
     prop_assert_eq!(&own, duplicates, "\n{}", text);
     prop_assert_eq!(planted.len(), faults.len(), "\n{}", text);
     for found in planted {

@@ -109,5 +109,5 @@ pub(super) fn remove_vars(content: &mut Value) -> bool {
 fn is_malformed(patch: &Value) -> bool {
     let mut fields = patch.as_object().into_iter().flatten();
     fields.any(|(name, _)| !["options", "patch", "path", "target"].contains(&folded(name).as_str()))
-        || patch.str_at(&["patch"]).is_some_and(|inline| yaml::decode_fully(inline.as_bytes()).is_err())
+        || patch.str_at(&["patch"]).is_some_and(|inline| yaml::decode_first(inline.as_bytes()).is_err())
 }
