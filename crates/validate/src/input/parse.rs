@@ -251,6 +251,8 @@ fn syntax_error(file: &SourceFile, range: &Range<usize>, error: &YamlError) -> (
         " (indent with spaces, not tabs)"
     } else if error.cause() == Some(SyntaxCause::BlockIndentation) {
         " (the block's text is indented less than an empty line before it, or than its header says)"
+    } else if [":\u{a0}", "-\u{a0}", "\n\u{a0}"].iter().any(|mark| text.contains(mark)) {
+        " (the document has a no-break space, which is not a space to YAML)"
     } else if text.contains("{{") {
         " (if this is a template, validate its output instead)"
     } else {

@@ -77,6 +77,11 @@ fn mistakes_spare_other_documents() {
             "6:3 |invalid YAML: did not find expected key (the block's text is indented less than an empty line before \
              it, or than its header says)",
         ),
+        (
+            "a:\u{a0}1\nb: 2",
+            "5:2 |invalid YAML: mapping values are not allowed in this context (the document has a no-break space, \
+             which is not a space to YAML)",
+        ),
         ("a: 1\nb: *c", "5:1 |invalid YAML: unknown anchor"),
         ("a: 1\nb: .inf", "5:1 |invalid YAML: unsupported value: +Inf"),
         ("a: 1\nb: \x07", "5:4 |invalid YAML: control characters are not allowed"),
