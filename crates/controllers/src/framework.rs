@@ -28,9 +28,8 @@ use crate::{
     work::entry_point,
 };
 
-/// Keys, the loop of a per-object controller, and writes that must not overwrite concurrent changes.
+/// Keys, and writes that must not overwrite concurrent changes.
 pub mod objects {
-    pub(crate) use crate::objects::{Each, each, set_finalizer, waits_for};
     pub use crate::objects::{Key, all, delete, read, written};
 }
 

@@ -50,19 +50,5 @@ pub(crate) fn entry_point(id: Controller) -> fn(Arc<ControllerContext>, Ready) -
         Controller::StorageVersionMigrator => |shared, ready| Box::pin(migrations::run(shared, ready)),
         Controller::StorageVersionCollector => |shared, ready| Box::pin(storage_versions::run(shared, ready)),
         Controller::TtlAfterFinished => |shared, ready| Box::pin(ttl_after_finished::run(shared, ready)),
-        _ => unreachable!("{id:?} has no entry point"),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use kube_core::controllers::CONTROLLERS;
-
-    /// The compiler cannot check this, because `Controller` may grow.
-    #[test]
-    fn every_controller_has_an_entry_point() {
-        for entry in CONTROLLERS {
-            super::entry_point(entry.id);
-        }
     }
 }

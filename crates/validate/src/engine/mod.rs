@@ -32,15 +32,14 @@ use apimachinery::{Str, Value};
 use auth::User;
 
 use self::session::Session;
-pub(crate) use self::session::run;
 pub(crate) use self::{
     cause::{Found, plain, reported},
     doubts::{Doubt, drop_lone_sequel},
     library::Library,
     order::Parameters,
-    session::{is_listed, run_within},
+    session::{is_listed, run},
 };
-pub use self::{cluster::Cluster, collector::Collector, findings::of_status};
+pub use self::{cluster::Cluster, collector::Collector, findings::of_failed_apply, unserved::why_unserved};
 use crate::{
     document::{ApplyMode, Deliveries, Document},
     outcome::{Identity, Origin},

@@ -44,18 +44,6 @@ use crate::{
 /// # Errors
 /// The control plane has failed.
 pub(crate) async fn run(
-    cluster: Cluster,
-    inputs: Inputs,
-    options: &Options,
-    progress: impl Fn(usize, usize),
-) -> Result<Vec<Outcome>, Status> {
-    let (library, deliveries) = (Library::default(), Deliveries::new());
-    let surroundings = Surroundings { library: &library, deliveries: &deliveries, revise: &|_, _, _| () };
-    run_within(surroundings, cluster, inputs, options, progress).await
-}
-
-/// Like [`run`], for one of several clusters.
-pub(crate) async fn run_within(
     surroundings: Surroundings<'_>,
     cluster: Cluster,
     inputs: Inputs,

@@ -138,16 +138,9 @@ impl Settings {
         roots.into_iter().map(|root| root.join(NAME)).find(|file| file.is_file())
     }
 
-    /// Reads a file.
-    ///
-    /// # Errors
-    /// It cannot be read, or is invalid.
-    pub(crate) fn read(file: &Path) -> Result<Settings, CheckError> {
-        SettingsSource { named: Some(file.to_owned()), ..SettingsSource::default() }.load(file)
-    }
-
     fn parse(text: &str) -> Result<Settings, String> {
-        let mut decoded = yaml::decode_fully(text.as_bytes()).map_err(|error| error.to_string())?;
+        let mut decoded = yaml::decode_first(text.as_bytes()).map_err(|error| error.to_string())?;
+        decoded.warnings.extend(decoded.ignored_rest());
         if let Some(why) =
             decoded.duplicates.filter(|_| !text.contains("<<")).or(decoded.warnings.pop().map(|warning| warning.cause))
         {
