@@ -28,6 +28,8 @@ pub(crate) fn server(flags: &Parsed, added: Option<&AddedFlags>) -> Result<()> {
         tracing::info!(flags = %added, "added the flags in {VARIABLE}");
     }
     platform::raise_descriptor_limit();
+    #[cfg(feature = "jemalloc")]
+    platform::memory::dedicate(generic_server::metrics::allocated_bytes);
     let environment = Environment { socket, ..Environment::default() };
     let ended = runtime()?.block_on(run(config, &environment));
     logging::finish();

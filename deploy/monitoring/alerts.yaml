@@ -86,6 +86,21 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The data directory of {{ $labels.instance }} has {{ $value | humanize1024 }}B of disk space left.
+      - alert: StoreMemoryLow
+        # It does not wait longer than StoreFull, so it comes first however fast the store grows.
+        expr: |
+          apiserver_storage_memory_used_bytes{job="apiserver"}
+            > 0.8 * apiserver_storage_memory_bound_bytes{job="apiserver"}
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} nears the memory at which it refuses creates. Delete objects, or raise its memory limit."
+      - alert: StoreFull
+        expr: apiserver_storage_full{job="apiserver"} == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: The embedded store of {{ $labels.instance }} refuses creates. Delete objects, or add memory or disk space.
       - alert: EtcdMemberDown
         expr: apiserver_etcd_member_up{job="apiserver"} == 0
         for: 2m

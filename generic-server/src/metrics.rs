@@ -32,6 +32,8 @@ use http::StatusCode;
 use in_progress::{InProgress, Waiting};
 use labels::Labels;
 pub(crate) use labels::verb_of;
+#[cfg(all(feature = "profiling", feature = "jemalloc"))]
+pub use memory::allocated_bytes;
 use prometheus::{Encoder, HistogramOpts, IntCounterVec, IntGaugeVec, Opts, Registry, TextEncoder};
 #[doc(hidden)]
 pub use refused::RefusedRequests;

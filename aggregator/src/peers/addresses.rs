@@ -10,6 +10,7 @@ use apimachinery::{
 use bytes::Bytes;
 use generic_server::tasks::Task;
 use registry::Backing;
+use storage::growth::Purpose;
 use storage::{Error, Expect, Range, Store};
 
 /// The lifetime of an address that is not renewed.
@@ -45,7 +46,8 @@ impl Addresses {
         loop {
             let (found, _) = self.store.get(&key).await?;
             let expect = found.map_or(Expect::Absent, |kv| Expect::Revision(kv.mod_revision));
-            match self.store.put(&key, Bytes::from(json::encode(&address)), expect, Some(TTL)).await {
+            match Purpose::Server.of(self.store.put(&key, Bytes::from(json::encode(&address)), expect, Some(TTL))).await
+            {
                 Err(Error::Conflict { .. }) => {} // expired between the get and the put
                 done => return done.map(|_| ()),
             }

@@ -7,6 +7,7 @@ use apimachinery::{Str, Value, meta::GvrRef};
 use generic_server::tasks::{Task, TaskContext, TaskResult};
 use kube_core::leader_election::{CONTROLLER_MANAGER, Candidate, NAMESPACE, Outcome, Timers};
 use registry::Lister;
+use storage::growth::Purpose;
 use tokio::sync::watch;
 
 use crate::{
@@ -81,7 +82,8 @@ impl Election {
             context.ready();
         };
         tokio::select! {
-            ended = candidate.run(&self.leases, write, report) => ended,
+            // A full store needs the controllers to delete namespaces and dependents.
+            ended = Purpose::Server.of(candidate.run(&self.leases, write, report)) => ended,
             () = context.cancelled() => Ok(()),
         }
     }

@@ -1,4 +1,5 @@
-//! Sizes bounds by the memory and the CPUs that the process may use. Both are read once.
+//! Sizes bounds by the memory and the CPUs that the process may use. Both are read once, except for
+//! [`memory_limit`].
 
 use std::{fs, path::Path, sync::LazyLock};
 
@@ -24,6 +25,12 @@ pub fn memory() -> Option<u64> {
     (*MEMORY > 0).then_some(*MEMORY)
 }
 
+/// Returns the bytes that the process cannot exceed: its cgroup's limit, or else the machine's memory. `GOMEMLIMIT` is no
+/// such limit.
+pub fn memory_limit() -> Option<u64> {
+    hard_limit(Path::new("/"))
+}
+
 /// Returns a bound on concurrency: `minimum` for every two CPUs that the process may use, and never less.
 pub fn by_cpus(minimum: usize) -> usize {
     minimum.saturating_mul((cpus() / BASE_CPUS).max(1))
@@ -41,6 +48,11 @@ fn usable_memory(root: &Path, stated: Option<u64>) -> u64 {
     // cgroup v1 has a huge number for "no limit".
     let limits = cgroup_limits(root).into_iter().chain(stated).filter(|limit| *limit <= machine);
     limits.min().unwrap_or(machine / MACHINE_SHARE)
+}
+
+fn hard_limit(root: &Path) -> Option<u64> {
+    let machine = machine_memory(root)?;
+    Some(cgroup_limits(root).into_iter().fold(machine, u64::min))
 }
 
 fn machine_memory(root: &Path) -> Option<u64> {
@@ -80,6 +92,10 @@ mod tests {
 
     /// Returns the usable GiB on a machine with 64, given /proc/self/cgroup and the files of /sys/fs/cgroup.
     fn usable(groups: &str, limits: &[(&str, &str)], stated: Option<u64>) -> u64 {
+        usable_memory(machine(groups, limits).path(), stated) / GIB
+    }
+
+    fn machine(groups: &str, limits: &[(&str, &str)]) -> tempfile::TempDir {
         let root = tempfile::tempdir().unwrap();
         let write = |path: &str, text: &str| {
             let path = root.path().join(path);
@@ -91,7 +107,13 @@ mod tests {
         for (path, text) in limits {
             write(&format!("sys/fs/cgroup/{path}"), text);
         }
-        usable_memory(root.path(), stated) / GIB
+        root
+    }
+
+    #[test]
+    fn hard_limit_is_the_cgroups_or_the_whole_machine() {
+        let limit = |text| hard_limit(machine("0::/", &[("memory.max", text)]).path());
+        assert_eq!(["1073741824", "max", "9223372036854771712"].map(limit), [GIB, 64 * GIB, 64 * GIB].map(Some));
     }
 
     #[test]

@@ -6,6 +6,7 @@ pub mod capacity;
 pub mod host;
 #[cfg(target_os = "linux")]
 mod linux;
+pub mod memory;
 pub mod owner;
 mod port;
 #[cfg(any(test, not(target_os = "linux")))]
@@ -24,7 +25,7 @@ use std::{
 use linux as os;
 #[doc(hidden)]
 pub use os::JEMALLOC_OPTIONS;
-pub use os::{clone_file, uptime};
+pub use os::{allocate, clone_file, discard, is_in_memory, uptime};
 pub use port::reserve_port;
 #[cfg(not(target_os = "linux"))]
 use portable as os;

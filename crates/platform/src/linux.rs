@@ -4,14 +4,19 @@ use std::{
     ffi::{CStr, OsStr},
     fs::File,
     io,
+    ops::Range,
     os::{
         linux::net::SocketAddrExt as _,
         unix::{ffi::OsStrExt as _, net::SocketAddr},
     },
+    path::Path,
     time::Duration,
 };
 
-use rustix::time::ClockId;
+use rustix::{
+    fs::{FallocateFlags, fallocate},
+    time::ClockId,
+};
 
 /// The options of [`use_jemalloc`](crate::use_jemalloc).
 pub const JEMALLOC_OPTIONS: &CStr =
@@ -25,6 +30,23 @@ pub fn uptime() -> Duration {
 /// Makes `to` share the blocks of `from` (a reflink). If this returns false, `to` is unchanged and the caller copies.
 pub fn clone_file(from: &File, to: &File) -> bool {
     rustix::fs::ioctl_ficlone(to, from).is_ok()
+}
+
+/// Gives the first `len` bytes of a file disk space, without writing them. May fail as unsupported.
+pub fn allocate(file: &File, len: u64) -> io::Result<()> {
+    Ok(fallocate(file, FallocateFlags::empty(), 0, len)?)
+}
+
+/// Frees the disk space of a range of a file, which then reads as zeros. May fail as unsupported.
+pub fn discard(file: &File, range: Range<u64>) -> io::Result<()> {
+    Ok(fallocate(file, FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE, range.start, range.end - range.start)?)
+}
+
+/// Returns whether a directory's files are held in memory, which counts against the limit of their writer's cgroup.
+pub fn is_in_memory(dir: &Path) -> bool {
+    const TMPFS: u32 = 0x0102_1994;
+    const RAMFS: u32 = 0x8584_58f6;
+    rustix::fs::statfs(dir).is_ok_and(|found| matches!(found.f_type as u32, TMPFS | RAMFS))
 }
 
 /// Parses the name of a Unix socket. One that begins with `@` is in the abstract namespace.

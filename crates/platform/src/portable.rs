@@ -4,7 +4,9 @@ use std::{
     ffi::{CStr, OsStr},
     fs::File,
     io,
+    ops::Range,
     os::unix::net::SocketAddr,
+    path::Path,
     time::Duration,
 };
 
@@ -21,6 +23,21 @@ pub fn uptime() -> Duration {
 
 /// Returns false: POSIX has no reflinks, so the caller copies.
 pub fn clone_file(_from: &File, _to: &File) -> bool {
+    false
+}
+
+/// Fails as unsupported: macOS lacks `posix_fallocate`.
+pub fn allocate(_file: &File, _len: u64) -> io::Result<()> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
+/// Fails as unsupported: POSIX cannot free a part of a file.
+pub fn discard(_file: &File, _range: Range<u64>) -> io::Result<()> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
+/// Returns false: POSIX does not name the type of a file system.
+pub fn is_in_memory(_dir: &Path) -> bool {
     false
 }
 
@@ -49,6 +66,15 @@ mod tests {
         from.write_all(b"data").unwrap();
         assert!(!clone_file(&from, &to));
         assert_eq!(to.metadata().unwrap().len(), 0);
+    }
+
+    #[test]
+    fn disk_space_is_left_alone() {
+        let file = tempfile::tempfile().unwrap();
+        for outcome in [allocate(&file, 1), discard(&file, 0..1)] {
+            assert_eq!(outcome.unwrap_err().kind(), io::ErrorKind::Unsupported);
+        }
+        assert!(!is_in_memory(Path::new("/")));
     }
 
     #[test]

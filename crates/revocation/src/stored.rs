@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use pki::{REVOKED_KEY, Revocations};
+use storage::growth::Purpose;
 use storage::{Expect, Revision, Store};
 
 /// The list's key in one store.
@@ -65,6 +66,6 @@ impl StoredList {
     }
 
     pub(crate) async fn write(&self, list: &Revocations, expect: Expect) -> Result<(), storage::Error> {
-        self.store.put(&self.key, list.encode().into(), expect, None).await.map(drop)
+        Purpose::Server.of(self.store.put(&self.key, list.encode().into(), expect, None)).await.map(drop)
     }
 }

@@ -35,10 +35,27 @@ pub struct StoreStatus {
     pub is_failing: bool,
     /// The free space on the store's disk in bytes, if it is local.
     pub free_bytes: Option<u64>,
+    /// Whether the store's file system has no size, and so no free space to report.
+    pub has_unsized_disk: bool,
+    /// The memory that bounds the store, if it is local.
+    pub memory: Option<StoreMemory>,
+    /// Why the embedded store refuses to grow, and what to do about it.
+    pub full: Option<String>,
     /// The address of each etcd member, and whether it passed its last probe.
     pub members: Vec<(String, bool)>,
     /// A sentence with each etcd member's cluster and revision, if they are not all of one cluster.
     pub disagreement: Option<String>,
+}
+
+/// The memory that bounds an embedded store, in bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct StoreMemory {
+    /// What counts against the bound.
+    pub used: u64,
+    /// Where growth is refused.
+    pub bound: u64,
+    /// Where the process would be killed.
+    pub limit: u64,
 }
 
 /// A current key with what another store needs to take it over.
@@ -356,7 +373,7 @@ pub trait Store: Send + Sync + 'static {
         0
     }
 
-    /// Checks that the store is responsive. The error is meant for the operator.
+    /// Checks that the store is responsive, which a full one is. The error is meant for the operator.
     async fn health(&self) -> Result<(), Error>;
 
     /// Returns what the store already knows about its condition, without waiting.

@@ -36,7 +36,7 @@ pub enum Error {
         /// The maximum size in bytes, or 0 if the store does not tell it, as etcd does not.
         limit: usize,
     },
-    /// The disk is full. Writes fail, but reads continue.
+    /// The disk, the memory or a quota has no room for the write. Reads continue.
     #[error("the store is out of space: {0}")]
     NoSpace(String),
     /// The store is unresponsive or returned a possibly transient error.

@@ -23,6 +23,7 @@ mod epoch;
 mod error;
 #[cfg(feature = "etcd")]
 pub mod etcd;
+pub mod growth;
 mod guarantees;
 mod layer;
 pub mod limits;

@@ -4,6 +4,10 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
+use tokio::sync::Notify;
+
+/// Notified again and again while an embedded store is written near its bound on memory.
+pub(crate) static MEMORY_IS_SHORT: Notify = Notify::const_new();
 /// The other forms of objects that are kept whole.
 pub(crate) static ENCODINGS: Usage = Usage(AtomicUsize::new(0));
 /// The bases of deltas, with their other form.

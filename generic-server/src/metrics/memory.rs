@@ -23,6 +23,12 @@ const FAMILIES: &[(&str, &str, &str, Reading)] = &[
     }),
 ];
 
+/// Returns the bytes that the program has allocated from jemalloc and not freed.
+#[cfg(all(feature = "profiling", feature = "jemalloc"))]
+pub fn allocated_bytes() -> Option<u64> {
+    profiles::allocator_memory().map(|[(_, allocated), ..]| allocated as u64)
+}
+
 pub(super) struct Memory(Vec<(Desc, Reading)>);
 
 impl Memory {

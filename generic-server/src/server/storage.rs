@@ -67,8 +67,11 @@ impl Storage {
             Storage::Memory => (storage::Memory::new(), options.prefix.clone()),
             Storage::Embedded(directory) => {
                 let store = format!("the store in {}", directory.display());
-                let settings =
-                    EmbeddedOptions { compaction_interval: options.compaction_interval, ..Default::default() };
+                let settings = EmbeddedOptions {
+                    compaction_interval: options.compaction_interval,
+                    memory: Some(platform::memory::measure),
+                    ..Default::default()
+                };
                 let opened = tokio::task::spawn_blocking(move || Embedded::open(&directory, settings)).await?;
                 let store = opened.map_err(|source| ServerError::OpenStore { store, source })?;
                 store.tolerate_damage();

@@ -1,6 +1,7 @@
 //! The embedded store's disk when full, in use by another process, written by a newer version, or corrupt.
 
 mod damage;
+mod full;
 
 use std::{fs, path::PathBuf, process::Command};
 
@@ -43,7 +44,7 @@ fn configmap(name: &str) -> Value {
 #[test]
 #[ignore = "mounts a file system; `make test-extended` runs it in a user namespace"]
 fn a_full_disk_refuses_writes_with_a_clear_status_and_goes_on_when_there_is_room() {
-    let disk = Small::mount("32m");
+    let disk = Small::mount("40m");
     let mut server = Server::prepare();
     server.set_data(disk.path("data"));
     server.run();
@@ -60,11 +61,10 @@ fn a_full_disk_refuses_writes_with_a_clear_status_and_goes_on_when_there_is_room
     let status = refused.json();
     assert!(refused.status >= 500 && status["kind"] == "Status", "{}", refused.text());
     assert!(status["message"].as_str().is_some_and(|why| why.contains("out of space")), "{status}");
-    // Reads continue, and readyz reports the problem.
+    // Reads continue, and the server stays ready.
     let list = server.request("GET", CONFIGMAPS, None).json();
     assert_eq!(list["items"].as_array().map(Vec::len), Some(written));
-    let readyz = server.request("GET", "/readyz", None);
-    assert!(readyz.status == 500 && readyz.text().contains("[-]etcd failed"), "{}", readyz.text());
+    assert_eq!(server.request("GET", "/readyz", None).text(), "ok");
     let findings = crate::check::check(server.dir(), &[&format!("--data-dir={}", server.data().display())]);
     assert!(findings.contains("full: "), "{findings}");
     fs::remove_file(disk.path("filler")).expect("removed");

@@ -134,7 +134,15 @@ fn etcd_is_monitored() {
     let mut server = Server::prepare();
     server.set_arguments(&["--controllers=*", &format!("--etcd-servers={}", urls.join(","))]);
     server.run();
-    let prometheus = check(&server, &["apiserver_storage_disk_free_bytes", "apiserver_backup_"]);
+    let prometheus = check(
+        &server,
+        &[
+            "apiserver_storage_disk_free_bytes",
+            "apiserver_storage_full",
+            "apiserver_storage_memory_used_bytes",
+            "apiserver_backup_",
+        ],
+    );
 
     members[0].kill();
     let one_down = [

@@ -12,6 +12,7 @@ use apimachinery::{
 use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
 use bytes::Bytes;
 use registry::Backing;
+use storage::growth::Purpose;
 use storage::{Error as StoreError, Expect, Revision, Store};
 
 use super::metrics::Usage;
@@ -215,7 +216,8 @@ impl Map {
                 "range" => bits.range.as_str(), "data" => BASE64.encode(bits.to_bytes()),
             };
             let expect = revision.map_or(Expect::Absent, Expect::Revision);
-            match self.store.put(&self.key, Bytes::from(json::encode(&object)), expect, None).await {
+            match Purpose::Server.of(self.store.put(&self.key, Bytes::from(json::encode(&object)), expect, None)).await
+            {
                 Ok(_) => {
                     self.note_usage(&bits);
                     return Ok(done);

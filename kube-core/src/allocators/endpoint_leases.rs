@@ -6,6 +6,7 @@ use std::{net::IpAddr, sync::Arc, time::Duration};
 use apimachinery::{array, codec::json, object};
 use bytes::Bytes;
 use registry::Backing;
+use storage::growth::Purpose;
 use storage::{Error, Expect, Range, Store};
 
 /// How long a server counts as running after its last renewal.
@@ -32,7 +33,7 @@ impl EndpointLeases {
                 "kind" => "Endpoints", "apiVersion" => "v1", "metadata" => object! {},
                 "subsets" => array![object! { "addresses" => array![object! { "ip" => address.to_string() }] }],
             };
-            match self.store.put(&key, Bytes::from(json::encode(&lease)), expect, Some(TTL)).await {
+            match Purpose::Server.of(self.store.put(&key, Bytes::from(json::encode(&lease)), expect, Some(TTL))).await {
                 Err(Error::Conflict { .. }) => {} // expired between the get and the put
                 done => return done.map(|_| ()),
             }

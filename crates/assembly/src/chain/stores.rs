@@ -77,6 +77,7 @@ impl Stores {
             history: storage.history,
             from_snapshot: storage.from_snapshot.clone(),
             key_prefix: format!("{}/", storage.prefix.trim_end_matches('/')),
+            memory: Some(platform::memory::measure),
             ..embedded::EmbeddedOptions::default()
         };
         if is_disposable {

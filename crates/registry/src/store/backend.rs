@@ -6,7 +6,7 @@ use std::time::Duration;
 use apimachinery::{Value, meta::status::Status};
 use async_trait::async_trait;
 use bytes::Bytes;
-use storage::{Error as StoreError, Expect, KeyValue, Revision};
+use storage::{Error as StoreError, Expect, KeyValue, Revision, growth::Purpose};
 
 use super::{
     Lister,
@@ -104,6 +104,10 @@ impl Subject<'_> {
         match written {
             Ok(done) => Ok(Attempt::Done(done)),
             Err(StoreError::Conflict { current }) => Ok(Attempt::Conflict(current.map(|found| *found))),
+            // A local store has not written what it refuses, so what was reserved for the object is released.
+            Err(error @ StoreError::NoSpace(_)) if lister.store.delivered_revision().is_some() => {
+                Err(self.failed(lister, error))
+            }
             // etcd can apply the very write for which it reports its quota as exhausted.
             Err(error @ (StoreError::Timeout(_) | StoreError::NoSpace(_))) => {
                 Ok(Attempt::Failed(Failure::Unconfirmed, Box::new(self.failed(lister, error))))
@@ -137,7 +141,8 @@ impl Backend for Stored {
             value = lister.form.keeping_foreign(&value, &found.value);
         }
         let written = if then.is_empty() {
-            lister.store.put(subject.key, value, expect, ttl).await.map(|revision| (revision, revision))
+            let purpose = if subject.verb == "delete" { Purpose::Deletion } else { Purpose::current() };
+            purpose.of(lister.store.put(subject.key, value, expect, ttl)).await.map(|revision| (revision, revision))
         } else {
             let all = lister.store.put_series(subject.key, value, then, expect).await;
             all.map(|all| (all.first().copied().unwrap_or(0), all.last().copied().unwrap_or(0)))

@@ -1,4 +1,5 @@
 //! Writes by the server itself, of its own objects and of conditions. Clients see them attributed to a field manager.
+//! They pass when the store is full.
 
 use std::sync::Arc;
 
@@ -10,7 +11,7 @@ use apimachinery::{
 use async_trait::async_trait;
 use auth::User;
 use bytes::Bytes;
-use storage::RestoreHold;
+use storage::{RestoreHold, growth::Purpose};
 
 use super::{Change, Deleted, Lister, Registry, Write, Written, metadata};
 use crate::{
@@ -65,7 +66,7 @@ impl Registry {
         let namespace = metadata::text(&object, "namespace").to_owned();
         let (options, user, mut warnings) = (options_of(manager), User::loopback(), Vec::new());
         let mut write = self.own(&options, &user, &mut warnings, (&namespace, ""));
-        self.create(&mut write, object).await
+        Purpose::Server.of(self.create(&mut write, object)).await
     }
 
     /// Deletes an object as the server itself.
@@ -124,7 +125,7 @@ impl Registry {
         let (namespace, name, subresource) = place;
         let (options, user, mut warnings) = (options_of(manager), User::loopback(), Vec::new());
         let mut write = self.own(&options, &user, &mut warnings, (namespace, subresource));
-        self.update(&mut write, name, &Edit(edit)).await
+        Purpose::Server.of(self.update(&mut write, name, &Edit(edit))).await
     }
 
     /// Applies a configuration (server-side apply), taking ownership of conflicting fields.
@@ -136,7 +137,7 @@ impl Registry {
         let config = json::encode(config).into();
         let apply = Apply::read(&self.row, self, place, (&config, Media::Yaml), &options)?;
         let mut write = self.own(&options, &user, &mut warnings, (namespace, subresource));
-        self.update(&mut write, name, &apply).await
+        Purpose::Server.of(self.update(&mut write, name, &apply)).await
     }
 
     fn own<'a>(

@@ -44,6 +44,8 @@ mod tests {
             ("StoreErrors", share("StoreErrors")),
             ("StoreSlow", slow("SlowStore", SLOW_WRITE)),
             ("StoreDiskLow", Check("DiskSpace", space)),
+            ("StoreMemoryLow", Check("StoreMemory", format!("> {} *", stores::MEMORY_SHARE))),
+            ("StoreFull", plain("StoreFull", "== 1")),
             ("EtcdMemberDown", plain("EtcdMember", "== 0")),
             ("EtcdNearQuota", Check("EtcdQuota", format!("> {} *", stores::QUOTA_SHARE))),
             ("WebhookFailing", plain("AdmissionWebhook", "> 0")),

@@ -7,7 +7,7 @@ use std::{
 
 use futures_util::future::join_all;
 use generic_server::health::{Health, Unhealthy};
-use storage::{MemberHealth, Store, StoreStatus};
+use storage::{MemberHealth, Store, StoreMemory, StoreStatus};
 use tokio::time::{sleep, timeout};
 
 use super::{
@@ -21,6 +21,8 @@ use crate::{
 
 /// The space that should stay free beyond twice the database, of which defragmentation writes a copy.
 pub(super) const RESERVE: u64 = 256 << 20;
+/// The share of its bound on memory that the embedded store may fill.
+pub(super) const MEMORY_SHARE: f64 = 0.8;
 /// The share of etcd's quota that its database may fill.
 pub(super) const QUOTA_SHARE: f64 = 0.8;
 
@@ -101,7 +103,7 @@ async fn in_time<T>(call: impl Future<Output = Result<T, storage::Error>>) -> Re
 }
 
 fn check_store(index: usize, probe: Probe, history: &MemberHistory, window: Duration, report: &mut Report) {
-    let StoreStatus { free_bytes, mut members, disagreement, .. } = probe.status;
+    let StoreStatus { free_bytes, has_unsized_disk, memory, full, mut members, disagreement, .. } = probe.status;
     let name = match index {
         _ if members.is_empty() => "embedded store".to_owned(),
         0 => "etcd".to_owned(),
@@ -119,6 +121,7 @@ fn check_store(index: usize, probe: Probe, history: &MemberHistory, window: Dura
             report.unchecked.push(format!("Recent changes in {name} are unknown. Objects are shown as last seen."));
         }
     }
+    check_room(&name, full, memory, report);
     for alarm in probe.alarms.iter().flatten() {
         let step = "For NOSPACE, run `etcdctl defrag` or raise etcd's quota, and then run `etcdctl alarm disarm`. \
                     Otherwise read etcd's log.";
@@ -148,11 +151,29 @@ fn check_store(index: usize, probe: Probe, history: &MemberHistory, window: Dura
             let message = format!("Its disk has {} free, and should have {}.", size(free), size(needed));
             report.add(Problem::new("DiskSpace", &name, message, "Free space on the disk of --data-dir."));
         }
+        None if has_unsized_disk => {
+            report.not_covered.push("the free space of a file system without a size".to_owned())
+        }
         None if members.is_empty() => report.unchecked.push("The free disk space is unknown.".to_owned()),
         _ => {}
     }
     let healthy = probe.health.is_ok() && probe.alarms.is_ok_and(|alarms| alarms.is_empty());
     report.stores.push(StoreState { name, healthy, size_bytes, free_bytes, members: members.into_iter().collect() });
+}
+
+fn check_room(store: &str, full: Option<String>, memory: Option<StoreMemory>, report: &mut Report) {
+    if let Some(why) = full {
+        let step = "Delete objects that you do not need, or add what is short. No restart is needed.";
+        report.add(Problem::new("StoreFull", store, format!("Creates are refused, because {why}."), step));
+    }
+    if let Some(StoreMemory { used, bound, limit }) = memory
+        && used as f64 > MEMORY_SHARE * bound as f64
+    {
+        let (used, bound, limit) = (size(used), size(bound), size(limit));
+        let message = format!("The server uses {used} of memory, and refuses creates at {bound} of its {limit}.");
+        let step = "Delete objects that you do not need, or raise the server's memory limit.";
+        report.add(Problem::new("StoreMemory", store, message, step));
+    }
 }
 
 /// Finds a store that passes its health check, and fails operations all the same.
@@ -223,6 +244,16 @@ mod tests {
             (report.problems.len(), report.not_covered.len())
         };
         assert_eq!([Some(8 << 30), Some(2 << 30), None].map(check), [(0, 0), (1, 0), (0, 1)]);
+    }
+
+    #[test]
+    fn memory_is_reported_before_it_is_full() {
+        let check = |(used, full): (u64, Option<&str>)| {
+            let (memory, mut report) = (StoreMemory { used, bound: 100, limit: 150 }, Report::default());
+            check_room("embedded store", full.map(str::to_owned), Some(memory), &mut report);
+            report.problems.len()
+        };
+        assert_eq!([(80, None), (81, None), (100, Some("it is full"))].map(check), [0, 1, 2]);
     }
 
     #[test]

@@ -12,8 +12,9 @@ use platform::capacity;
 use super::object::outdated_bytes;
 use crate::usage;
 
-/// For the replaced objects in all windows.
-pub(super) static WINDOWS: LazyLock<Budget> = LazyLock::new(|| Budget::new(capacity::by_memory(256 << 20)));
+/// For the replaced objects in all windows. Deleting objects fills it, so it must fit beside a full store.
+pub(super) static WINDOWS: LazyLock<Budget> =
+    LazyLock::new(|| Budget::new(within_limit(capacity::by_memory(256 << 20), 8)));
 /// For all chunks of the store's history, kept or being read.
 pub(super) static HISTORY: LazyLock<Budget> = LazyLock::new(|| Budget::new(capacity::by_memory(96 << 20)));
 /// For the objects that lists have read from the store, until they are sent.
@@ -23,6 +24,12 @@ const LIST_BYTES: usize = 64 << 20;
 pub(super) static SNAPSHOTS: LazyLock<Budget> = LazyLock::new(|| Budget::new(capacity::by_memory(64 << 20)));
 /// What a share may always hold, in bytes, so that its watchers make progress.
 pub(super) const GUARANTEED: usize = 256 << 10;
+
+/// Returns `bytes`, or one of this many `parts` of the process's memory limit if that is less.
+pub(super) fn within_limit(bytes: usize, parts: u64) -> usize {
+    static HARD: LazyLock<Option<u64>> = LazyLock::new(capacity::memory_limit);
+    HARD.map_or(bytes, |limit| (limit / parts).min(bytes as u64) as usize)
+}
 
 /// Returns what the process's caches and stores hold besides their current objects: each part's name, and its
 /// estimated bytes. Old objects count as if they were not compressed.

@@ -17,7 +17,7 @@ use super::{
     window::parent_of,
     writer::Shared,
 };
-use crate::Revision;
+use crate::{Revision, usage};
 
 /// The size of a cache's JSON from which its objects are compressed, in bytes.
 pub(super) const LARGE: usize = 4 << 20;
@@ -72,7 +72,11 @@ pub(super) async fn run(shared: &Arc<Shared>) {
     loop {
         shared.backlog.added.notified().await;
         let before = shared.revision();
-        let is_hurried = tokio::time::timeout(AGE, shared.backlog.hurried.notified()).await.is_ok();
+        let is_hurried = tokio::select! {
+            () = shared.backlog.hurried.notified() => true,
+            () = usage::MEMORY_IS_SHORT.notified() => true,
+            () = tokio::time::sleep(AGE) => false,
+        };
         let (shared, upto) = (shared.clone(), if is_hurried { shared.revision() } else { before });
         // It is fine if a runtime that is shutting down skips this.
         let _ = spawn_blocking(move || compress_backlog(&shared, upto)).await;

@@ -9,7 +9,7 @@ use tokio::{
 };
 
 use super::{
-    compression, consistency,
+    budget, compression, consistency,
     object::CacheEntry,
     past,
     snapshot::{Snapshot, Tree},
@@ -190,7 +190,13 @@ async fn read_pages(store: &dyn Store, shared: &Arc<Shared>) -> Result<Snapshot,
     let prefix = &shared.prefix;
     let page = |start, limit, at| Range { prefix: prefix.clone(), start, limit, at };
     let mut tree = Tree::new(&shared.options.indexed, shared.options.labels_from);
-    let mut found = store.range(page(None, shared.options.page, None)).await?;
+    // A start loads all resources at once, and must fit into the memory that held them before it.
+    let local_bytes = store.delivered_revision().map(|_| budget::within_limit(PAGE_BYTES, 128));
+    let mut found = match local_bytes {
+        Some(bytes) => store.range_within(page(None, shared.options.page, None), bytes).await?,
+        None => store.range(page(None, shared.options.page, None)).await?,
+    };
+    let max_bytes = local_bytes.unwrap_or(8 * PAGE_BYTES);
     let (at, most) = (found.revision, keys_per_page(store, shared.options.page, found.items.len() + found.remaining));
     loop {
         shared.counters.store_objects.add(found.items.len());
@@ -219,7 +225,7 @@ async fn read_pages(store: &dyn Store, shared: &Arc<Shared>) -> Result<Snapshot,
         };
         let reading = async {
             match next {
-                Some(start) => store.range_within(page(Some(start), limit, Some(at)), 8 * PAGE_BYTES).await.map(Some),
+                Some(start) => store.range_within(page(Some(start), limit, Some(at)), max_bytes).await.map(Some),
                 None => Ok(None),
             }
         };

@@ -11,7 +11,7 @@ use super::{
     memtable::Entry,
     read::Past,
 };
-use crate::{Error, Event, Expect, Revision};
+use crate::{Error, Event, Expect, Revision, growth::Purpose};
 
 /// A write request.
 pub(crate) struct Write {
@@ -26,7 +26,7 @@ pub(crate) type Writes = Vec<(Arc<str>, Option<(Bytes, u32)>)>;
 /// A write operation.
 pub(crate) enum Change {
     /// Sets a value and then any further ones, at consecutive revisions.
-    Put { value: Bytes, sum: u32, then: Vec<(Bytes, u32)>, expect: Expect, ttl: Option<Duration> },
+    Put { value: Bytes, sum: u32, then: Vec<(Bytes, u32)>, expect: Expect, ttl: Option<Duration>, purpose: Purpose },
     /// Deletes the key.
     Delete { expected: Revision },
     /// Writes these keys unconditionally at consecutive revisions. `None` deletes a key.
@@ -70,7 +70,7 @@ impl Batch {
         for Write { key, change, answer } in writes {
             let current = seen.get(&key).cloned().unwrap_or_else(|| index.latest(&key));
             let (expect, put, then) = match change {
-                Change::Put { value, sum, then, expect, ttl } => (expect, Some((value, sum, ttl)), then),
+                Change::Put { value, sum, then, expect, ttl, .. } => (expect, Some((value, sum, ttl)), then),
                 Change::Delete { expected } => (Expect::Revision(expected), None, Vec::new()),
                 Change::All(writes) => {
                     revision = self.plan_all(index, (revision, now), &mut seen, writes, Some(answer));

@@ -17,6 +17,7 @@ use super::{
     data_dir::{DATABASE, in_table, read_state},
     defragment::Copied,
     disk::{failed, panic_text, sound},
+    disk_space,
     format::{LOG, STATE, STATE_APPLIED, STATE_FLOOR, STATE_OLDEST, SUM, VALUES, encode_value},
     journal::SEGMENT,
     memtable::Entries,
@@ -33,6 +34,8 @@ const DUE_BYTES: usize = SEGMENT / 2;
 /// The maximum number of old records dropped at once, and per acquisition of the index lock.
 const MAX_DROPPED: usize = 8192;
 const DROPPED_AT_ONCE: usize = 256;
+/// The number that a commit's overhead has room for.
+const ALWAYS_DROPPED: usize = 32;
 /// The backoff after a database failure.
 const BACKOFF: Duration = Duration::from_millis(100);
 /// The number of consecutive panics after which the store stops, since it cannot recover by itself.
@@ -96,13 +99,16 @@ impl Checkpoint {
         if shared.engine().is_none() {
             shared.reopen()?;
         }
-        let stored = {
+        let added: u64 = self.entries.values().map(|entry| disk_space::footprint(&entry.record())).sum();
+        let rewritten = self.dropped.len() as u64 * disk_space::DROP;
+        let stored = shared.using_reserve(added + rewritten + disk_space::commit_overhead(shared), || {
             let engine = shared.engine();
             let database = engine.as_ref().ok_or_else(|| shared.trouble())?;
             sound("store.redb", || self.store(database))
-        };
+        });
         match stored {
             Ok(freed) => {
+                shared.room.committed(added, 2 * freed + rewritten / 4);
                 // Free these outside the lock.
                 let entries = shared.pending_mut().end_checkpoint();
                 shared.set_applied(self.upto);
@@ -286,6 +292,11 @@ impl Checkpoints {
         (self.panics >= MAX_PANICS).then(|| Error::Unavailable("the database panicked repeatedly".into()))
     }
 
+    /// Returns whether a task is in progress.
+    pub(crate) fn is_busy(&self) -> bool {
+        self.busy
+    }
+
     /// Returns whether neither a task nor a copy is in progress.
     pub(crate) fn is_idle(&self) -> bool {
         !self.busy && !self.copying
@@ -398,11 +409,13 @@ impl Writer {
             Ok(freed) => {
                 let mut index = self.shared.index_mut();
                 index.stored = index.stored.saturating_sub(*freed);
+                self.reclaiming.dropped(*freed, index.stored);
                 drop(index);
                 self.shared.troubles.clear(Part::Database);
             }
             Err(error) => self.shared.troubles.set(Part::Database, error.clone()),
         }
+        self.trim_if_cramped(matches!(taken, Err(Error::NoSpace(_))));
         taken.map(drop)
     }
 
@@ -415,8 +428,12 @@ impl Writer {
         let revision = self.shared.index().revision;
         let upto = entries.get_max().map_or(revision, |(last, _)| *last);
         if self.checkpoints.unswept.is_empty() && !self.checkpoints.copying {
-            while self.checkpoints.unswept.len() < MAX_DROPPED {
-                let dropped = self.shared.index_mut().drop_garbage(DROPPED_AT_ONCE, upto);
+            // Dropping needs space before it frees any.
+            let affordable = disk_space::available(&self.shared) / (2 * disk_space::DROP);
+            let most = affordable.clamp(ALWAYS_DROPPED as u64, MAX_DROPPED as u64) as usize;
+            while self.checkpoints.unswept.len() < most {
+                let left = most - self.checkpoints.unswept.len();
+                let dropped = self.shared.index_mut().drop_garbage(left.min(DROPPED_AT_ONCE), upto);
                 if dropped.is_empty() {
                     break;
                 }

@@ -3,7 +3,7 @@
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{Arc, atomic::Ordering::Relaxed},
 };
 
 use redb::{Database, ReadTransaction, ReadableTable};
@@ -16,10 +16,11 @@ use super::{
     files::{FileSystem, parent},
     format::{LOG, Record, STATE, VALUES},
     request::Request,
+    room::Need,
     trouble::Part,
     writer::Writer,
 };
-use crate::{Error, Revision};
+use crate::{Error, Revision, growth::Demand};
 
 /// Records copied in one transaction.
 const CHUNK: usize = 1000;
@@ -128,7 +129,10 @@ impl Copied {
     /// An unusable copy is not an error.
     pub(crate) fn adopt(self, shared: &Shared) -> Result<(), Error> {
         match self.take_over(shared) {
-            Ok(()) => shared.troubles.clear(Part::Copy),
+            Ok(()) => {
+                shared.troubles.clear(Part::Copy);
+                shared.room.untrimmable.store(0, Relaxed);
+            }
             Err(error) => give_up(shared, &error),
         }
         if shared.engine().is_none() {
@@ -179,6 +183,10 @@ impl Writer {
             if !std::mem::replace(&mut self.cramped, true) {
                 tracing::warn!(%error, "not enough disk space to defragment the database; free some space");
             }
+            return;
+        }
+        let copy = Need { demand: Demand::Growth, disk: 0, memory: 2 * stored };
+        if self.shared.room.memory.has_files_in_memory && self.shared.shortage(copy).is_some() {
             return;
         }
         self.cramped = false;

@@ -43,6 +43,11 @@ impl Unsynced {
         self.frozen.lock().unwrap_or_else(PoisonError::into_inner).push(Arc::downgrade(frozen));
     }
 
+    /// Returns whether a frozen view of the file has a reader.
+    pub(crate) fn is_frozen(&self) -> bool {
+        thread_safe::lock(&self.frozen).iter().any(|frozen| frozen.strong_count() > 0)
+    }
+
     /// Notifies readers that a range is about to be overwritten or truncated.
     fn changes(&self, range: &Range<u64>) {
         let mut frozen = self.frozen.lock().unwrap_or_else(PoisonError::into_inner);
@@ -60,7 +65,7 @@ impl Unsynced {
     }
 
     /// Persists the data that reads of the file return.
-    fn mend(&self, file: &dyn StorageBackend) -> io::Result<()> {
+    pub(crate) fn mend(&self, file: &dyn StorageBackend) -> io::Result<()> {
         let ranges = self.ranges().clone();
         if ranges.is_empty() {
             return Ok(());
@@ -96,7 +101,12 @@ impl StorageBackend for Tracked {
 
     fn set_len(&self, len: u64) -> io::Result<()> {
         self.1.changes(&(len..u64::MAX));
-        self.0.set_len(len)
+        self.0.set_len(len)?;
+        // What is cut off comes back as a hole, which a rewrite would need space for.
+        for range in self.1.ranges().iter_mut() {
+            *range = range.start.min(len)..range.end.min(len);
+        }
+        Ok(())
     }
 
     fn sync_data(&self) -> io::Result<()> {
@@ -112,8 +122,13 @@ impl StorageBackend for Tracked {
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
         let range = offset..offset + data.len() as u64;
         self.1.changes(&range);
-        self.1.note(range);
-        self.0.write(offset, data)
+        let written = self.0.write(offset, data);
+        // Nothing links to a page that found no space, and its rewrite would find none either.
+        let is_unwritten = offset > 0 && written.as_ref().is_err_and(is_out_of_space);
+        if !is_unwritten {
+            self.1.note(range);
+        }
+        written
     }
 
     fn close(&self) -> io::Result<()> {
@@ -217,11 +232,16 @@ pub(crate) fn failed(error: impl Into<redb::Error>) -> Error {
     }
 }
 
+/// Returns whether a write failed for lack of space.
+pub(crate) fn is_out_of_space(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded | io::ErrorKind::FileTooLarge)
+}
+
 /// Converts an I/O error.
 pub(crate) fn io_failed(error: &io::Error, what: &str) -> Error {
-    use io::ErrorKind::{FileTooLarge, InvalidData, QuotaExceeded, StorageFull, UnexpectedEof};
+    use io::ErrorKind::{InvalidData, UnexpectedEof};
     match error.kind() {
-        StorageFull | QuotaExceeded | FileTooLarge => Error::NoSpace(format!("{what}: {error}")),
+        _ if is_out_of_space(error) => Error::NoSpace(format!("{what}: {error}")),
         InvalidData | UnexpectedEof => Error::Corrupt(format!("{what}: {error}")),
         _ => Error::Unavailable(format!("{what}: {error}")),
     }

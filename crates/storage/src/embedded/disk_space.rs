@@ -1,30 +1,59 @@
-//! Checks free disk space before writes, so the engine rarely encounters a full disk.
+//! Counts the disk space that writes need and that the store has, so the engine rarely encounters a full disk.
+//!
+//! Only the file system's free space counts. The engine's file is sparse, and the engine may well choose a hole over a
+//! free page that has disk space, so its free pages count once they are [trimmed](super::trim).
 
-use std::path::Path;
+use std::{path::Path, sync::atomic::Ordering::Relaxed};
 
-use super::{Shared, files::FileSystem};
-use crate::Error;
+use super::{Shared, files::FileSystem, format::Record, pages::PAGE};
+use crate::{Error, growth::Demand};
 
+/// The space that growth and copies leave for other writes, in bytes.
+pub(crate) const RESERVE: u64 = 8 << 20;
 /// A commit's overhead in bytes: the pages on the paths to its values, and the engine's own records.
 const COMMIT: u64 = 1 << 20;
-/// The space that a copy leaves free for writes, in bytes.
-const RESERVE: u64 = 8 << 20;
-/// The disk space that each byte of a value may need while being written.
-const FACTOR: u64 = 3;
+/// The space that dropping one record may need until it is committed: a new leaf in each table, and part of a branch.
+pub(crate) const DROP: u64 = 3 * PAGE as u64;
+/// A leaf's overhead for one entry, in bytes.
+const ENTRY: u64 = 32;
 
-/// Fails with [`Error::NoSpace`] if space is too low for `bytes` more of values on top of the journal's pending data.
-pub(crate) fn check(shared: &Shared, bytes: u64) -> Result<(), Error> {
-    let needed = COMMIT + FACTOR * (bytes + shared.memtable().bytes());
-    // If the file system cannot report free space, assume there is some and let the write find out.
-    let Ok(free) = shared.folder.files.free(&shared.folder.dir) else { return Ok(()) };
-    if free >= needed {
-        return Ok(());
+/// Returns the most disk space that a record and its value take, in bytes.
+pub(crate) fn footprint(record: &Record<'_>) -> u64 {
+    let value = u64::from(record.value_len);
+    padded(record.stored() - value) + padded(value)
+}
+
+/// Small entries share pages, which are at least half full. A large one gets a page whose size is a power of two, and
+/// leaves the rest of the previous page empty.
+fn padded(bytes: u64) -> u64 {
+    match bytes + ENTRY {
+        small if small <= PAGE as u64 => 2 * small,
+        large => large.next_power_of_two() + PAGE as u64,
     }
-    let inside = on_disk(shared).saturating_sub(shared.index().stored.saturating_mul(3) / 2);
-    if free.saturating_add(inside) >= needed {
-        return Ok(());
+}
+
+/// Returns a commit's overhead, in bytes. It includes a map of the file's pages.
+pub(crate) fn commit_overhead(shared: &Shared) -> u64 {
+    COMMIT + shared.index().stored / 2048
+}
+
+/// Returns the bytes that are left once the journal is checkpointed, with the reserve. If the file system does not tell,
+/// a write must find out.
+pub(crate) fn available(shared: &Shared) -> u64 {
+    let Ok(free) = shared.folder.files.free(&shared.folder.dir) else { return u64::MAX };
+    let own = shared.room.reserved.load(Relaxed) + shared.room.untrimmable.load(Relaxed);
+    let pending = shared.memtable().bytes();
+    free.saturating_add(own).saturating_sub(pending + commit_overhead(shared))
+}
+
+/// Returns the bytes that a write must leave.
+pub(crate) fn floor(demand: Demand) -> u64 {
+    match demand {
+        Demand::Growth => RESERVE,
+        Demand::Small => RESERVE / 2,
+        // Deletions take the rest.
+        Demand::Essential => RESERVE / 8,
     }
-    Err(Error::NoSpace(format!("{} has {free} bytes left, a write needs {needed}", shared.folder.dir.display())))
 }
 
 /// Returns the database file's disk usage, in bytes.

@@ -4,6 +4,7 @@
 use std::{
     fs::{self, DirBuilder, File, OpenOptions},
     io,
+    ops::Range,
     os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt},
     path::Path,
 };
@@ -46,8 +47,18 @@ pub trait FileSystem: Send + Sync + 'static {
     /// Returns a file's disk usage, in bytes.
     fn used(&self, path: &Path) -> io::Result<u64>;
 
-    /// Returns the free space on a directory's disk, in bytes.
+    /// Returns the free space on a directory's disk, in bytes. Fails as unsupported if the disk has no size.
     fn free(&self, dir: &Path) -> io::Result<u64>;
+
+    /// Gives the first `len` bytes of an owner-only file disk space, creating it if needed. May fail as unsupported.
+    fn allocate(&self, _path: &Path, _len: u64) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    /// Frees the disk space of these ranges of a file, whose content is lost. May fail as unsupported.
+    fn discard(&self, _path: &Path, _ranges: &[Range<u64>]) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
 }
 
 /// The operating system's file system.
@@ -112,7 +123,21 @@ impl FileSystem for LocalFiles {
 
     fn free(&self, dir: &Path) -> io::Result<u64> {
         let found = rustix::fs::statvfs(dir)?;
+        if found.f_blocks == 0 {
+            return Err(io::ErrorKind::Unsupported.into());
+        }
         Ok(found.f_bavail.saturating_mul(found.f_frsize))
+    }
+
+    fn allocate(&self, path: &Path, len: u64) -> io::Result<()> {
+        platform::allocate(&OpenOptions::new().write(true).create(true).truncate(false).mode(0o600).open(path)?, len)
+    }
+
+    fn discard(&self, path: &Path, ranges: &[Range<u64>]) -> io::Result<()> {
+        let file = OpenOptions::new().write(true).open(path)?;
+        ranges.iter().try_for_each(|range| platform::discard(&file, range.clone()))?;
+        // A journaling file system counts the space as free once that is durable.
+        file.sync_all()
     }
 }
 
@@ -186,6 +211,10 @@ impl FileSystem for UnsyncedFiles {
 
     fn free(&self, dir: &Path) -> io::Result<u64> {
         LocalFiles.free(dir)
+    }
+
+    fn discard(&self, path: &Path, ranges: &[Range<u64>]) -> io::Result<()> {
+        LocalFiles.discard(path, ranges)
     }
 }
 

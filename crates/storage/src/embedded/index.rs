@@ -35,6 +35,34 @@ struct Versions {
     last: Version,
     /// Earlier versions that have not been compacted, oldest first.
     older: Vec<Version>,
+    /// The bytes of the last version's record and value, or 0 if it is a deletion.
+    bytes: u32,
+    /// Whether a watch or a write has covered the key since the start, so that a cache has it.
+    is_cached: bool,
+}
+
+/// A number of current keys, with the bytes of their records and values.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Size {
+    pub(crate) keys: u64,
+    pub(crate) bytes: u64,
+}
+
+impl Size {
+    /// Returns the size of what a record leaves current.
+    pub(crate) fn of(record: &Record<'_>) -> Size {
+        if record.delete { Size::default() } else { Size { keys: 1, bytes: record.stored() } }
+    }
+
+    pub(crate) fn add(&mut self, other: Size) {
+        self.keys += other.keys;
+        self.bytes += other.bytes;
+    }
+
+    fn remove(&mut self, other: Size) {
+        self.keys -= other.keys;
+        self.bytes -= other.bytes;
+    }
 }
 
 /// A record that becomes unreachable once the store is compacted to `due` or beyond.
@@ -74,6 +102,9 @@ pub(crate) struct Index {
     pub(crate) gaps: Vec<Range<Revision>>,
     /// Bytes of all records and values that the store holds.
     pub(crate) stored: u64,
+    /// The current keys, and those of them that no cache has loaded.
+    pub(crate) current: Size,
+    pub(crate) uncached: Size,
 }
 
 impl Index {
@@ -86,6 +117,8 @@ impl Index {
             oldest,
             gaps: Vec::new(),
             stored: 0,
+            current: Size::default(),
+            uncached: Size::default(),
         }
     }
 
@@ -97,8 +130,13 @@ impl Index {
         if let Some(lifetime) = record.lifetime {
             self.deadlines.push(Reverse((lifetime.deadline(), revision, key.clone())));
         }
+        let bytes = u32::try_from(Size::of(record).bytes).unwrap_or(u32::MAX);
+        self.current.add(Size { keys: last.exists().into(), bytes: bytes.into() });
         match self.keys.get_mut(&*key) {
             Some(versions) => {
+                self.current.remove(versions.size());
+                self.uncached.remove(versions.cache());
+                versions.bytes = bytes;
                 let before = std::mem::replace(&mut versions.last, last);
                 // Most keys have one earlier version at a time, and a vector would make room for four.
                 versions.older.reserve_exact(usize::from(versions.older.is_empty()));
@@ -106,7 +144,7 @@ impl Index {
                 self.garbage.push_back(Garbage::new(revision, before.revision, key.clone()));
             }
             None => {
-                self.keys.insert(key.clone(), Versions { last, older: Vec::new() });
+                self.keys.insert(key.clone(), Versions { last, older: Vec::new(), bytes, is_cached: true });
             }
         }
         if record.delete {
@@ -119,6 +157,35 @@ impl Index {
     pub(crate) fn latest(&self, key: &str) -> Option<IndexedKey> {
         let (key, versions) = self.keys.get_key_value(key)?;
         versions.last.exists().then(|| versions.last.found(key))
+    }
+
+    /// Returns the bytes of a current key's record and value.
+    pub(crate) fn size(&self, key: &str) -> Option<u64> {
+        self.keys.get(key).filter(|versions| versions.last.exists()).map(|versions| versions.bytes.into())
+    }
+
+    /// Returns the bytes of the records and values that a compaction can drop.
+    pub(crate) fn history_bytes(&self) -> u64 {
+        self.stored.saturating_sub(self.current.bytes)
+    }
+
+    /// Returns the memory that a compaction can free, in bytes.
+    pub(crate) fn history_memory(&self) -> u64 {
+        (self.garbage.len() * Garbage::BYTES) as u64
+    }
+
+    /// Records that no cache has loaded any key, as at a start.
+    pub(crate) fn mark_uncached(&mut self) {
+        self.keys.values_mut().for_each(|versions| versions.is_cached = false);
+        self.uncached = self.current;
+    }
+
+    /// Records that a cache has loaded the keys with `prefix`.
+    pub(crate) fn mark_cached(&mut self, prefix: &str) {
+        let from = self.keys.range_mut::<str, _>((Bound::Included(prefix), Bound::Unbounded));
+        for (_, versions) in from.take_while(|(key, _)| key.starts_with(prefix)) {
+            self.uncached.remove(versions.cache());
+        }
     }
 
     /// Returns the shared copy of an indexed key.
@@ -268,6 +335,15 @@ fn is_roomy(used: usize, room: usize) -> bool {
 }
 
 impl Versions {
+    fn size(&self) -> Size {
+        Size { keys: self.last.exists().into(), bytes: self.bytes.into() }
+    }
+
+    /// Marks the key as cached, and returns its size if it was not.
+    fn cache(&mut self) -> Size {
+        if std::mem::replace(&mut self.is_cached, true) { Size::default() } else { self.size() }
+    }
+
     fn at(&self, at: Revision) -> Option<Version> {
         if self.last.revision <= at {
             return Some(self.last);

@@ -5,7 +5,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use imbl::OrdMap;
 
-use super::format::{Lifetime, Record};
+use super::{
+    disk_space,
+    format::{Lifetime, Record},
+};
 use crate::Revision;
 
 /// The change made by one revision.
@@ -32,7 +35,7 @@ pub(crate) struct Memtable {
     settling: Entries,
     /// Newer entries.
     fresh: Entries,
-    /// The size of each set in the database's tables, in bytes.
+    /// The most disk space that each set takes in the database, in bytes.
     bytes: [u64; 2],
 }
 
@@ -53,7 +56,7 @@ impl Entry {
 
 impl Memtable {
     pub(crate) fn insert(&mut self, revision: Revision, entry: Entry) {
-        self.bytes[1] += entry.record().stored();
+        self.bytes[1] += disk_space::footprint(&entry.record());
         self.fresh.insert(revision, entry);
     }
 
@@ -61,7 +64,7 @@ impl Memtable {
         self.fresh.get(&revision).or_else(|| self.settling.get(&revision))
     }
 
-    /// Returns the size that the entries will have in the database's tables, in bytes.
+    /// Returns the most disk space that the entries will take in the database, in bytes.
     pub(crate) fn bytes(&self) -> u64 {
         self.bytes.iter().sum()
     }

@@ -25,6 +25,7 @@ mod index;
 mod integrity;
 mod journal;
 mod legacy_snapshot;
+mod memory_bound;
 mod memtable;
 mod multi_key;
 mod overlay;
@@ -33,21 +34,25 @@ mod queue;
 mod read;
 mod read_only;
 mod recover;
+mod repack;
 mod repair;
 mod replay;
 mod request;
+mod reserve;
 mod restore;
+mod room;
 mod salvage;
 mod shipping;
 mod skew;
 mod snapshot;
 mod times;
 mod transfer;
+mod trim;
 mod trouble;
 mod writer;
 
 use std::{
-    fmt,
+    fmt, io,
     path::{Path, PathBuf},
     sync::{
         Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard,
@@ -58,6 +63,7 @@ use std::{
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use platform::memory::ProcessMemory;
 use redb::{Database, ReadTransaction, ReadableDatabase};
 use tokio::sync::{Notify, oneshot, watch};
 
@@ -74,6 +80,7 @@ use self::{
     memtable::Memtable,
     queue::Queue,
     request::Request,
+    room::Room,
     skew::Corrections,
     trouble::{Part, Troubles},
     writer::Writer,
@@ -95,7 +102,8 @@ pub use self::{
     transfer::Import,
 };
 use crate::{
-    Error, Expect, KeyValue, Range, RangeResult, RestoreGate, Revision, Sink, Store, StoreStatus, Watch, limits,
+    Error, Expect, KeyValue, Range, RangeResult, RestoreGate, Revision, Sink, Store, StoreStatus, Watch,
+    growth::Purpose, limits,
 };
 
 /// Settings of an embedded store.
@@ -128,6 +136,8 @@ pub struct EmbeddedOptions {
     pub key_prefix: String,
     /// The file system holding the store. Tests use it to inject disk failures.
     pub files: Arc<dyn FileSystem>,
+    /// Measures the process, if it caches every value. The store then refuses to outgrow the memory limit.
+    pub memory: Option<fn() -> Option<ProcessMemory>>,
 }
 
 impl Default for EmbeddedOptions {
@@ -143,6 +153,7 @@ impl Default for EmbeddedOptions {
             from_snapshot: None,
             key_prefix: String::new(),
             files: Arc::new(LocalFiles),
+            memory: None,
         }
     }
 }
@@ -188,6 +199,7 @@ struct Shared {
     damage: Arc<Damage>,
     clock: Clock,
     corrections: Corrections,
+    room: Room,
     /// The current failures.
     troubles: Troubles,
     /// The fatal error that stopped the store.
@@ -243,6 +255,9 @@ impl Embedded {
         }
         let revision = loaded.index.revision.max(known).max(found.floor);
         loaded.index.revision = revision;
+        if options.memory.is_some() {
+            loaded.index.mark_uncached();
+        }
         let corrections = skew::correct(&mut loaded, &database, &memtable, &clock)?;
         let shared = Arc::new(Shared {
             scrubs_forks: AtomicBool::new(false),
@@ -259,6 +274,7 @@ impl Embedded {
             applied: AtomicU64::new(applied),
             engine: RwLock::new(Some(database)),
             queue: Queue::new(),
+            room: Room::new(&folder.dir),
             troubles: Troubles::default(),
             ended: watch::Sender::new(None),
             options,
@@ -298,12 +314,12 @@ async fn blocking<T: Send + 'static>(act: impl FnOnce() -> Result<T, Error> + Se
 }
 
 impl Shared {
-    /// Returns the most severe current fault.
+    /// Returns the most severe current fault. A full disk is none while it can be read, or nobody could reach the store
+    /// to empty it.
     fn health(&self) -> Result<(), Error> {
         match self.troubles.worst() {
             None => Ok(()),
-            // Space may have been freed even though nothing was written since.
-            Some((Part::Room, _)) => disk_space::check(self, limits::MAX_VALUE as u64),
+            Some((Part::Journal | Part::Database, Error::NoSpace(_))) if self.engine().is_some() => Ok(()),
             Some((_, error)) => Err(error),
         }
     }
@@ -390,12 +406,13 @@ impl Shared {
 
     /// Reopens the engine, blocking reads meanwhile.
     fn reopen(&self) -> Result<(), Error> {
-        self.reopen_into(&mut self.engine_mut())
+        self.reopen_into(&mut self.engine_mut(), || ())
     }
 
-    fn reopen_into(&self, engine: &mut Option<Database>) -> Result<(), Error> {
+    fn reopen_into(&self, engine: &mut Option<Database>, while_closed: impl FnOnce()) -> Result<(), Error> {
         self.replaced.fetch_add(1, Ordering::AcqRel);
         close(engine.take());
+        while_closed();
         let (folder, cache) = (&self.folder, self.options.cache);
         let opened = open_database(&*folder.files, &self.database_path(), cache, &folder.unsynced_database());
         let judged = opened.and_then(|database| {
@@ -437,7 +454,7 @@ impl Shared {
             Err(error) => {
                 close(Some(copy));
                 self.folder.unsynced_database().add(&unsynced);
-                self.reopen_into(&mut engine)?;
+                self.reopen_into(&mut engine, || ())?;
                 Err(error)
             }
         }
@@ -457,7 +474,7 @@ impl Store for Embedded {
         limits::check_key(key)?;
         limits::check_put(&value, expect)?;
         let sum = format::value_sum(&value);
-        self.write(key, Change::Put { value, sum, then: Vec::new(), expect, ttl }).await
+        self.write(key, Change::Put { value, sum, then: Vec::new(), expect, ttl, purpose: Purpose::current() }).await
     }
 
     async fn put_series(
@@ -473,7 +490,8 @@ impl Store for Embedded {
         let then: Vec<(Bytes, u32)> =
             then.into_iter().map(|value| (value.clone(), format::value_sum(&value))).collect();
         let more = then.len() as Revision;
-        let first = self.write(key, Change::Put { value, sum, then, expect, ttl: None }).await?;
+        let first =
+            self.write(key, Change::Put { value, sum, then, expect, ttl: None, purpose: Purpose::current() }).await?;
         Ok((first..=first + more).collect())
     }
 
@@ -562,9 +580,13 @@ impl Store for Embedded {
 
     fn status(&self) -> StoreStatus {
         let Folder { dir, files, .. } = &self.shared.folder;
+        let free = files.free(dir);
         StoreStatus {
-            is_failing: self.shared.health().is_err(),
-            free_bytes: files.free(dir).ok(),
+            is_failing: self.shared.troubles.worst().is_some(),
+            has_unsized_disk: free.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::Unsupported),
+            free_bytes: free.ok(),
+            memory: self.shared.memory().map(|sample| sample.report()),
+            full: self.shared.fullness().map(|error| error.to_string()),
             ..Default::default()
         }
     }

@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 use super::{
     Embedded,
     batch::{Batch, Change, Write, Writes},
-    blocking, disk_space, format,
+    blocking, format,
     read::{Values, changes},
     request::Request,
     writer::{MAX_BYTES, Writer},
@@ -95,7 +95,7 @@ impl Writer {
             index.revision + 1
         };
         self.shared.stamp(&mut batch);
-        disk_space::check(&self.shared, batch.planned.iter().map(|planned| planned.entry.record().stored()).sum())?;
+        self.admit_whole(&batch)?;
         self.bypass_journal(&batch)?;
         let delivery = self.publish(batch);
         self.deliveries.run(delivery);

@@ -82,6 +82,11 @@ impl Link {
         (1 + (region << 20) + ((self.number & (0xf_ffff >> order)) << order)) * PAGE as u64
     }
 
+    /// Returns the part of the file that the page takes.
+    pub(crate) fn extent(self) -> Range<u64> {
+        self.offset()..self.offset() + self.size()
+    }
+
     fn size(self) -> u64 {
         (PAGE as u64) << (self.number >> 59)
     }

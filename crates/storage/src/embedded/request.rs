@@ -49,7 +49,7 @@ impl Weigh for Request {
 }
 
 /// Returns the size of a write's values in bytes: at least one, or zero if it has no values.
-pub(super) fn put_size(write: &Write) -> usize {
+fn put_size(write: &Write) -> usize {
     match &write.change {
         Change::Put { value, then, .. } => {
             value.len().max(1) + then.iter().map(|(value, _)| value.len()).sum::<usize>()

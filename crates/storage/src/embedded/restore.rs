@@ -9,7 +9,7 @@ pub(crate) use super::snapshot::Content;
 use super::{
     Embedded,
     batch::{Batch, Planned},
-    blocking, disk_space,
+    blocking,
     format::Lifetime,
     index::IndexedKey,
     memtable::{Entries, Entry},
@@ -58,8 +58,7 @@ impl Writer {
         if batch.planned.is_empty() {
             return Ok(restored);
         }
-        let stored = batch.planned.iter().map(|planned| planned.entry.record().stored()).sum();
-        disk_space::check(&self.shared, stored)?;
+        self.admit_whole(&batch)?;
         let entries: Entries = batch.planned.iter().map(|planned| (planned.revision, planned.entry.clone())).collect();
         self.commit_whole(entries)?;
         self.shared.restoring.store(true, Ordering::SeqCst);

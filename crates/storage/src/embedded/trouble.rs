@@ -16,8 +16,6 @@ pub(crate) enum Part {
     Journal,
     /// The database cannot be checkpointed or opened.
     Database,
-    /// The disk is full.
-    Room,
     /// Unused space cannot be reclaimed.
     Copy,
 }
@@ -58,11 +56,11 @@ mod tests {
         let troubles = Troubles::default();
         let worst = || troubles.worst().map(|(part, _)| part);
         assert_eq!(worst(), None);
-        troubles.set(Part::Room, Error::NoSpace("full".into()));
+        troubles.set(Part::Copy, Error::NoSpace("full".into()));
         troubles.set(Part::Database, Error::Unavailable("cannot be read".into()));
         assert_eq!(worst(), Some(Part::Database));
         troubles.clear(Part::Journal);
-        troubles.clear(Part::Room);
+        troubles.clear(Part::Copy);
         assert_eq!(worst(), Some(Part::Database));
         troubles.clear(Part::Database);
         assert_eq!(worst(), None);

@@ -1,6 +1,7 @@
 //! The single writer: a thread that drains the queue, journals the batch with one sync, and has it delivered.
 
 mod commit;
+mod reclaim;
 
 use std::{
     collections::VecDeque,
@@ -10,6 +11,7 @@ use std::{
 
 use tokio::sync::oneshot;
 
+use self::reclaim::Reclaiming;
 use super::{
     Shared, checkpoint::Checkpoints, delivery::Deliveries, group::Group, journal::Journal, request::Request,
     snapshot::Freeze, trouble::Part,
@@ -48,6 +50,7 @@ pub(crate) struct Writer {
     retry_at: Option<Instant>,
     /// Whether a lack of space for defragmentation has been logged.
     pub(crate) cramped: bool,
+    pub(crate) reclaiming: Reclaiming,
     /// Requests to freeze the database at the next checkpoint.
     pub(crate) freezing: Vec<Freeze>,
     /// Callers waiting for the next copy.
@@ -84,6 +87,7 @@ impl Writer {
             renew: false,
             retry_at: None,
             cramped: false,
+            reclaiming: Reclaiming::default(),
             freezing: Vec::new(),
             defragmenting: Vec::new(),
             fatal: None,
@@ -95,6 +99,7 @@ impl Writer {
 
     /// Checkpoints the journal's contents at startup. A full disk does not prevent reads.
     pub(crate) fn begin(&mut self) -> Result<(), Error> {
+        self.shared.open_reserve();
         match self.shared.folder.sync().and_then(|()| self.checkpoint_all()) {
             Err(error @ (Error::NoSpace(_) | Error::Unavailable(_))) => {
                 tracing::error!(
@@ -250,6 +255,10 @@ impl Writer {
             watcher.after = delivered;
         }
         watcher.progress(delivered);
+        // Caches watch once they have loaded. A replay of history, which is done by now, has loaded nothing.
+        if !watcher.sink.is_done() && self.shared.index().uncached.keys > 0 {
+            self.shared.index_mut().mark_cached(&prefix);
+        }
         watchers.add(prefix, watcher);
         Ok(())
     }

@@ -528,7 +528,8 @@ impl Store for Etcd {
 
     fn status(&self) -> StoreStatus {
         let (members, disagreement) = (self.shared.members.health(), self.shared.members.disagreement());
-        StoreStatus { is_failing: !members.iter().any(|(_, is_up)| *is_up), free_bytes: None, members, disagreement }
+        let is_failing = !members.iter().any(|(_, is_up)| *is_up);
+        StoreStatus { is_failing, members, disagreement, ..StoreStatus::default() }
     }
 
     async fn failed(&self) -> Error {

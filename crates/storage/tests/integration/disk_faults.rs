@@ -484,61 +484,6 @@ async fn newer_formats_are_refused() {
     assert!(matches!(open(), Err(Error::NewerFormat { found: 7, supported: 3 })));
 }
 
-/// A small dedicated file system, removed on drop.
-#[cfg(target_os = "linux")]
-struct Mount(tempfile::TempDir);
-
-#[cfg(target_os = "linux")]
-impl Mount {
-    fn new(size: &str) -> Mount {
-        let folder = tempfile::tempdir().unwrap();
-        let data = std::ffi::CString::new(format!("size={size}")).unwrap();
-        let flags = rustix::mount::MountFlags::empty();
-        rustix::mount::mount("tmpfs", folder.path(), "tmpfs", flags, data.as_c_str()).unwrap();
-        Mount(folder)
-    }
-}
-
-#[cfg(target_os = "linux")]
-impl Drop for Mount {
-    fn drop(&mut self) {
-        rustix::mount::unmount(self.0.path(), rustix::mount::UnmountFlags::DETACH).unwrap();
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "mounts a file system; `make test-extended` runs it in a user namespace"]
-#[cfg(target_os = "linux")]
-async fn a_full_disk_refuses_writes_and_goes_on_when_there_is_room() {
-    let mount = Mount::new("24m");
-    let filler = mount.0.path().join("filler");
-    fs::write(&filler, vec![1; 4 << 20]).unwrap();
-    let store = Embedded::open(&mount.0.path().join("data"), EmbeddedOptions::default()).unwrap();
-    let value = Bytes::from(vec![b'x'; 100_000]);
-    let mut written = Vec::new();
-    let error = loop {
-        match store.put(&format!("/k/{}", written.len()), value.clone(), Expect::Absent, None).await {
-            Ok(revision) => written.push(revision),
-            Err(error) => break error,
-        }
-    };
-    assert!(matches!(error, Error::NoSpace(_)), "{error}");
-    assert!(written.len() > 20, "{}", written.len());
-    assert!(matches!(store.health().await, Err(Error::NoSpace(_))));
-    assert_eq!(all(&store).await.unwrap().len(), written.len(), "reads go on");
-    // Deletes need almost no space, and the space they free is reusable after compaction.
-    for (n, revision) in written.iter().enumerate().take(written.len() / 2) {
-        store.delete(&format!("/k/{n}"), *revision).await.unwrap();
-    }
-    fs::remove_file(&filler).unwrap();
-    store.put("/k/again", value, Expect::Absent, None).await.unwrap();
-    assert!(store.health().await.is_ok());
-    store.close().await;
-    let store = Embedded::open(&mount.0.path().join("data"), EmbeddedOptions::default()).unwrap();
-    assert_eq!(all(&store).await.unwrap().len(), written.len() - written.len() / 2 + 1);
-    store.close().await;
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn a_disk_that_fills_up_unforeseen_costs_no_answered_write() {
     // The file system reports free space, but the underlying disk is full.

@@ -10,6 +10,7 @@ mod encrypt;
 mod etcd;
 mod every_call;
 mod faulty;
+mod full;
 #[path = "../../../../integration-tests/src/isolation.rs"]
 pub mod isolation;
 mod model;

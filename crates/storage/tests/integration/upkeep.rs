@@ -140,8 +140,7 @@ async fn unused_room_is_given_back_while_serving() {
 #[tokio::test(flavor = "multi_thread")]
 async fn no_copy_is_begun_for_which_there_is_no_room() {
     let folder = scratch::folder();
-    // Enough space for writes only, so no copy of the empty store is in progress when the value arrives.
-    let plan = Arc::new(Mutex::new(Plan { used: Some(1 << 40), free: Some(7 << 20), ..Plan::default() }));
+    let plan = Arc::<Mutex<Plan>>::default();
     let options = EmbeddedOptions {
         files: faulty_beside(&plan, folder.path()),
         copy_check: Duration::from_millis(1),
@@ -151,6 +150,7 @@ async fn no_copy_is_begun_for_which_there_is_no_room() {
     store.put("/big", Bytes::from(vec![b'x'; 1 << 20]), Expect::Absent, None).await.unwrap();
     // Enough space to copy the empty store, but not this one.
     plan.lock().unwrap().free = Some(9 << 20);
+    plan.lock().unwrap().used = Some(1 << 40);
     let count = |kind, name| plan.lock().unwrap().count(kind, name);
     let made = count("create", "store.redb.new");
     let looked = count("free", "data");

@@ -154,6 +154,25 @@ tests:
   - interval: 1m
     input_series:
       - *up
+      - {series: 'apiserver_storage_memory_used_bytes{job="apiserver", instance="bad"}', values: 5e8x30}
+      - {series: 'apiserver_storage_memory_bound_bytes{job="apiserver", instance="bad"}', values: 5e8x30}
+      - {series: 'apiserver_storage_full{job="apiserver", instance="bad"}', values: 1x30}
+      - {series: 'apiserver_storage_memory_used_bytes{job="apiserver", instance="good"}', values: 3.9e8x30}
+      - {series: 'apiserver_storage_memory_bound_bytes{job="apiserver", instance="good"}', values: 5e8x30}
+      - {series: 'apiserver_storage_full{job="apiserver", instance="good"}', values: 1 1 0x28}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 2m
+        exp_samples: [{labels: '{alertname="StoreMemoryLow", instance="bad"}', value: 1}]
+      - expr: *firing
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{alertname="StoreFull", instance="bad"}', value: 1}
+          - {labels: '{alertname="StoreMemoryLow", instance="bad"}', value: 1}
+
+  - interval: 1m
+    input_series:
+      - *up
       - {series: 'apiserver_etcd_member_up{job="apiserver", instance="bad", member="a"}', values: 0x30}
       - {series: 'apiserver_etcd_member_up{job="apiserver", instance="bad", member="b"}', values: 1x30}
       - {series: 'apiserver_etcd_member_up{job="apiserver", instance="good", member="a"}', values: 1 0 1x28}

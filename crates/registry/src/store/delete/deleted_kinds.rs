@@ -13,6 +13,7 @@ use apimachinery::{
     meta::{Timestamp, status::Status},
     object,
 };
+use storage::growth::Purpose;
 use storage::{Error, Expect, KeyValue, Revision, cache::CacheError};
 
 use crate::store::{Lister, read_error};
@@ -47,7 +48,7 @@ impl Lister {
             };
             tombstone.set(&["time"], Timestamp::now().seconds());
             tombstone.set(&["revision"], revision.cast_signed());
-            match self.store.put(&key, json::encode(&tombstone).into(), expect, Some(TTL)).await {
+            match Purpose::Server.of(self.store.put(&key, json::encode(&tombstone).into(), expect, Some(TTL))).await {
                 Err(Error::Conflict { .. }) => {}
                 written => return written.map(drop).map_err(failed),
             }

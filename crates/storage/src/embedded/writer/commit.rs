@@ -11,11 +11,9 @@ use crate::{
     embedded::{
         batch::{Batch, Planned, Write},
         delivery::{Delivery, Reply},
-        disk_space,
         index::IndexedKey,
         journal::Journal,
         read::Past,
-        request::put_size,
         trouble::Part,
     },
 };
@@ -148,18 +146,6 @@ impl Writer {
         Ok(())
     }
 
-    fn refuse_without_room(&mut self, writes: &mut Vec<Write>) {
-        let bytes: usize = writes.iter().map(|write| write.key.len() + put_size(write)).sum();
-        if bytes == 0 {
-            return;
-        }
-        let Err(error) = disk_space::check(&self.shared, bytes as u64) else { return };
-        let (puts, others) = std::mem::take(writes).into_iter().partition::<Vec<_>, _>(|write| put_size(write) > 0);
-        *writes = others;
-        self.shared.troubles.set(Part::Room, error.clone());
-        answer_all(puts.into_iter().map(|write| write.answer), &error);
-    }
-
     /// Updates the in-memory state after a journal write.
     fn logged(&mut self, batch: &Batch) {
         let mut memtable = self.shared.pending_mut();
@@ -180,9 +166,6 @@ impl Writer {
         }
         let revision = index.revision;
         drop(index);
-        if !events.is_empty() {
-            self.shared.troubles.clear(Part::Room);
-        }
         Delivery { events, revision, replies: self.replies(batch) }
     }
 
