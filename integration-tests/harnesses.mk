@@ -5,7 +5,7 @@
 .PHONY: compare agreement crd-releases bench-crd-changes simulation simulation-short ownership ownership-short interop
 .PHONY: status-page bench-status recordings bench-bounds bench-serial bench-cluster bench-patches bench-proxy
 .PHONY: trial trial-short bench-neighbors safeguards safeguards-short
-.PHONY: flag-changes keys swap swap-short harnesses-short programs
+.PHONY: flag-changes keys swap swap-short harnesses-short programs full-disks
 .PHONY: bench-scale bench-standalone bench-simulation bench-validate bench-versions instructions allocations metrics
 
 CHAOS = PYTHONPATH=integration-tests python3 -B
@@ -17,7 +17,7 @@ BUILD_BENCH = tools/tuned cargo build --release -p kube-apiserver -p bench --bin
 harnesses-short:
 	@$(MAKE) --no-print-directory --keep-going --jobs=3 --output-sync \
 		recordings differential-short lifecycle-short chaos-short aggregation-short simulation-short ownership-short \
-		trial-short survival-short safeguards-short metrics swap-short programs
+		trial-short survival-short safeguards-short metrics swap-short programs full-disks
 
 # Installs each result of `make dist` outside the checkout, and runs the README's tour on it. Needs root and Debian.
 dist-check: deps
@@ -68,6 +68,12 @@ soak: deps
 		crash:: damage:: disk_faults:: every_call:: linear:: model:: snapshots::
 	$(SOAK_TEST) --test suite -- --include-ignored --nocapture durability:: killed_deletions::
 	$(SOAK_TEST) --test suite -- --include-ignored --test-threads=1 envtest::
+
+# Fills and empties the embedded store on ext4. Needs root, for a loop device. SOAK=1 tries more sizes and orders.
+full-disks:
+	@if [ -w /dev/loop-control ] && command -v mkfs.ext4 >/dev/null; then \
+	    unshare --mount cargo test --workspace --test suite --test integration -- --ignored full::ext4; \
+	else echo "SKIPPED: the full store on ext4, which needs root, a loop device and mkfs.ext4"; fi
 
 # Runs control planes under load and faults (docs/guides/high-availability.md). A seed takes about a minute. SERVER names a
 # binary to use instead of a release build.
