@@ -100,7 +100,7 @@ impl StorageBackend for Tracked {
         self.1.changes(&(len..u64::MAX));
         self.0.set_len(len)?;
         // What is cut off comes back as a hole, which a rewrite would need space for.
-        for range in self.1.ranges().iter_mut() {
+        for range in self.1.ranges.lock().iter_mut() {
             *range = range.start.min(len)..range.end.min(len);
         }
         Ok(())

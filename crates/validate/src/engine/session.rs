@@ -23,7 +23,7 @@ use super::{
     expressions::Policies,
     findings::{self, error, has_error},
     gaps::Gaps,
-    library::{self, Library},
+    library,
     order::{ADMISSION, Parameters, Stage, configures_admission},
     owners::{self, Lifetime},
     partial_export::PartialExport,
@@ -34,7 +34,7 @@ use super::{
     user,
 };
 use crate::{
-    document::{ApplyMode, Deliveries, Delivery, Document},
+    document::{ApplyMode, Delivery, Document},
     outcome::{Finding, Identity, Origin, Outcome, Rule, Severity, Verdict},
 };
 

@@ -72,7 +72,7 @@ pub struct Reader {
     /// Directories, and what reports write in their place.
     aliases: Vec<(PathBuf, String)>,
     notes: Vec<String>,
-    /// Where links may lead, besides the paths that are read and their repositories.
+    /// Where links may lead, besides the paths that are read and their repositories. The documents have yet to be loaded.
     pub(crate) allowed: Boundary,
     /// Whether manifests that git ignores are skipped in directories.
     pub(crate) skips_git_ignored: bool,
@@ -152,11 +152,6 @@ impl Reader {
     ///
     /// # Errors
     /// A path does not exist, or the input is over a limit.
-    pub(crate) fn read(&mut self, paths: &[PathBuf]) -> Result<Input, InputError> {
-        self.count(paths).map(|counted| self.load(counted))
-    }
-
-    /// Like [`read`](Self::read), but the documents have yet to be loaded.
     pub(crate) fn count(&mut self, paths: &[PathBuf]) -> Result<Counted, InputError> {
         self.read_candidates(walk::candidates(&self.allowed.around(paths), paths, &self.ignored)?)
     }

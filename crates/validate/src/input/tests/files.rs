@@ -19,7 +19,8 @@ fn tree(files: &[(&str, &str)]) -> tempfile::TempDir {
 /// Returns the documents' files with their verdicts, and then the skipped files.
 fn visit(root: &Path, paths: &[&str], ignored: &[String]) -> Vec<String> {
     let mut reader = Reader::new(ignored).unwrap();
-    let input = reader.read(&paths.iter().map(|path| root.join(path)).collect::<Vec<_>>()).unwrap();
+    let counted = reader.count(&paths.iter().map(|path| root.join(path)).collect::<Vec<_>>()).unwrap();
+    let input = reader.load(counted);
     let short = |name: &str| Path::new(name).strip_prefix(root).unwrap().display().to_string();
     let line = |outcome: Outcome| format!("{} {:?}", short(reader.name(outcome.origin)), outcome.verdict);
     let skipped = reader.skipped().iter().map(|(name, reason)| format!("{} {reason:?}", short(name)));
@@ -79,7 +80,7 @@ fn each_file_is_read_once() {
         ["a.yaml Valid", "b/x.yaml Valid", "gone.yaml Invalid", "values.yaml Invalid", "c Ignored"]
     );
     assert_eq!(visit(root, &[".git"], &[]), [".git/a.yaml Valid"]);
-    assert!(matches!(Reader::default().read(&[root.join("none")]), Err(InputError::Path(..))));
+    assert!(matches!(Reader::default().count(&[root.join("none")]), Err(InputError::Path(..))));
 }
 
 #[test]

@@ -37,6 +37,6 @@ fn named_files_are_refused_by_size() {
     let files = [(); 2].map(|()| tempfile::NamedTempFile::new().unwrap());
     files.iter().for_each(|file| file.as_file().set_len(MAX_BYTES as u64 / 2 + 1).unwrap());
     let mut reader = Reader::default();
-    assert!(matches!(reader.read(&files.each_ref().map(|file| file.path().into())), Err(InputError::TooLarge(_))));
+    assert!(matches!(reader.count(&files.each_ref().map(|file| file.path().into())), Err(InputError::TooLarge(_))));
     assert!(reader.files.is_empty());
 }

@@ -185,5 +185,5 @@ fn hostile_documents_are_refused() {
     let mut reader = Reader { bytes: MAX_BYTES - 5000, ..Reader::default() };
     let repeated = format!("a: &a {}\nb: [{}]", "x".repeat(1000), "*a,".repeat(9));
     assert!(matches!(reader.read_bytes("a", repeated.as_bytes()), Err(InputError::TooLarge(_))));
-    assert!(matches!(reader.read(&["/dev/zero".into()]), Err(InputError::TooLarge(_))));
+    assert!(matches!(reader.count(&["/dev/zero".into()]), Err(InputError::TooLarge(_))));
 }
