@@ -17,7 +17,7 @@ endif
 endif
 TARGET = $${CARGO_TARGET_DIR:-$(CURDIR)/target}
 PYTHON_SUITE = KUBEBUILDER_ASSETS="$(TARGET)/debug" \
-	PYTHONPATH="python:$$HOME/.cache/kube-apiserver-tests/python" python3 -B -m unittest discover integration-tests/python
+	PYTHONPATH="python:$$HOME/.cache/kube-apiserver-tests/python" python3 -B -m unittest discover integration-tests/usage/python
 # With a test among its targets, a build has the features of `cargo test --workspace`, and shares its artifacts.
 BUILD_DEBUG = cargo build --workspace --bins --test suite
 BASIC_PACKAGES = --workspace --exclude=bench --exclude=operator-tests
@@ -115,7 +115,7 @@ coverage: deps
 # Prints the supported Rust names, and fails if they differ from tools/public-api.txt or leak a type. ARGS=--update writes
 # that file instead. It documents the workspace, so it is a job of the CI workflow, and no part of `make ci`.
 public-api:
-	python3 -B -m unittest discover integration-tests/public-api
+	python3 -B -m unittest discover integration-tests/usage/public-api
 	names=$$(tools/public-api) && echo "$$names" | $(if $(filter --update,$(ARGS)),cat >tools/public-api.txt,diff -u tools/public-api.txt -)
 
 # Runs each fuzzer for a minute, two at a time (needs a C++ compiler, but not nightly).

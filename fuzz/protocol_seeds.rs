@@ -19,10 +19,10 @@ const EXPRESSIONS: &[&str] = &[
 const CERTIFICATES: &[&str] = &[
     include_str!("constrained.pem"),
     include_str!("request.pem"),
-    include_str!("../crates/x509/src/testdata/bmp.crt"),
-    include_str!("../crates/x509/src/testdata/ca.crt"),
-    include_str!("../crates/x509/src/testdata/t61.crt"),
-    include_str!("../crates/x509/src/testdata/v1.crt"),
+    include_str!("../crates/foundation/x509/src/testdata/bmp.crt"),
+    include_str!("../crates/foundation/x509/src/testdata/ca.crt"),
+    include_str!("../crates/foundation/x509/src/testdata/t61.crt"),
+    include_str!("../crates/foundation/x509/src/testdata/v1.crt"),
 ];
 
 const TOKENS: &[&str] = &[

@@ -17,7 +17,7 @@ use apimachinery::{
 use libfuzzer_sys as _;
 
 fn objects() -> Vec<Value> {
-    let pod = json::decode(include_bytes!("../crates/apimachinery/tests/pod.json")).expect("a pod");
+    let pod = json::decode(include_bytes!("../crates/foundation/apimachinery/tests/pod.json")).expect("a pod");
     let mut all = vec![
         pod,
         object! {

@@ -22,7 +22,7 @@ harnesses-short:
 # Installs each result of `make dist` outside the checkout, and runs the README's tour on it. Needs root and Debian.
 dist-check: deps
 	$(BUILD_DEBUG)
-	PATH="$$PATH:$(TARGET)/debug" integration-tests/packages/run "$(PACKAGES)"
+	PATH="$$PATH:$(TARGET)/debug" integration-tests/release/packages/run "$(PACKAGES)"
 	WHEELS="$(PACKAGES)" $(PYTHON_SUITE) --pattern=test_wheel.py
 
 # Round-trips upstream's serialization fixtures, which are in KUBE_FIXTURES_DIR.
@@ -45,18 +45,18 @@ operator:
 # Compiles the samples and the manual's Rust programs as outside crates, and those of the last release too.
 LAST_RELEASE = fcb2b430
 programs:
-	python3 -B integration-tests/public-api/programs.py $(LAST_RELEASE)
+	python3 -B integration-tests/usage/public-api/programs.py $(LAST_RELEASE)
 
 # Builds programs outside the checkout that use the libraries by a git URL (docs/guides/library.md). USERS selects some of
-# those in integration-tests/outside-crate.
+# those in integration-tests/usage/outside-crate.
 outside-crate:
-	integration-tests/outside-crate $(USERS)
+	integration-tests/usage/outside-crate $(USERS)
 
 # Compares the start of a control plane in process with that of a process, and measures its memory.
 bench-in-process:
 	$(if $(SERVER),,tools/tuned cargo build --release)
 	tools/tuned cargo build --release -p bench --example in_process
-	@integration-tests/bench/run 600 "$(TARGET)/release/examples/in_process" in-process \
+	@integration-tests/speed/bench/run 600 "$(TARGET)/release/examples/in_process" in-process \
 		--server "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" $(ARGS)
 
 # Runs the extended storage tests: hundreds of kills under load, of both the store alone and the server.
@@ -81,14 +81,14 @@ SEEDS = 1-100
 JOBS = 2
 chaos: deps
 	$(if $(SERVER),,tools/tuned cargo build --release)
-	$(CHAOS) -m chaos "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" --seeds=$(SEEDS) --jobs=$(JOBS) --max-recovery=5
+	$(CHAOS) -m faults.chaos "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" --seeds=$(SEEDS) --jobs=$(JOBS) --max-recovery=5
 
 # Tests the checks of `make chaos`, and runs one seed of each topology against the debug build.
 chaos-short: deps
-	$(CHAOS) -m unittest discover integration-tests/chaos/tests
+	$(CHAOS) -m unittest discover integration-tests/faults/chaos/tests
 	$(BUILD_DEBUG)
-	$(CHAOS) -m chaos "$(TARGET)/debug/kube-apiserver" --seeds=1-6 --jobs=2 --faults=2
-	$(CHAOS) -m chaos "$(TARGET)/debug/kube-apiserver" --seeds=2 --histories=8 --faults=$(HISTORY_FAULTS)
+	$(CHAOS) -m faults.chaos "$(TARGET)/debug/kube-apiserver" --seeds=1-6 --jobs=2 --faults=2
+	$(CHAOS) -m faults.chaos "$(TARGET)/debug/kube-apiserver" --seeds=2 --histories=8 --faults=$(HISTORY_FAULTS)
 
 # Checks only histories, on each topology, with many clients and threads. The debug build's caches lag the longest. KINE
 # names a kine binary to use as the store instead.
@@ -97,7 +97,7 @@ HISTORY_FAULTS = reload-keys,change-crd,restore
 chaos-histories: SEEDS = 1-6
 chaos-histories: deps
 	$(if $(SERVER),,$(BUILD_DEBUG))
-	TOKIO_WORKER_THREADS=64 $(CHAOS) -m chaos "$(or $(SERVER),$(TARGET)/debug/kube-apiserver)" --seeds=$(SEEDS) \
+	TOKIO_WORKER_THREADS=64 $(CHAOS) -m faults.chaos "$(or $(SERVER),$(TARGET)/debug/kube-apiserver)" --seeds=$(SEEDS) \
 		$(if $(KINE),--kine="$(KINE)",--histories=16 --faults=$(HISTORY_FAULTS),$(HISTORY_FAULTS))
 
 # Takes a server through restarts, backups, restores, migrations and key rotations, and compares its objects with a
@@ -106,14 +106,14 @@ lifecycle: SEEDS = 1-200
 lifecycle: JOBS = 4
 lifecycle: deps
 	$(if $(SERVER),,tools/tuned cargo build --release)
-	$(LIFECYCLE) -m lifecycle "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" --seeds=$(SEEDS) --jobs=$(JOBS) $(ARGS)
+	$(LIFECYCLE) -m faults.lifecycle "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" --seeds=$(SEEDS) --jobs=$(JOBS) $(ARGS)
 
 # Tests the model of `make lifecycle`, and takes the debug build through every kind of step, with every kind of object.
 # It stays out of the last bytes below the size limit, where a CRD has no room to be marked as deleted.
 lifecycle-short: deps
-	$(LIFECYCLE) -m unittest discover integration-tests/lifecycle/tests
+	$(LIFECYCLE) -m unittest discover integration-tests/faults/lifecycle/tests
 	$(BUILD_DEBUG)
-	$(LIFECYCLE) -m lifecycle "$(TARGET)/debug/kube-apiserver" --seeds=2-3 --jobs=2 --steps=15 --shares=2 \
+	$(LIFECYCLE) -m faults.lifecycle "$(TARGET)/debug/kube-apiserver" --seeds=2-3 --jobs=2 --steps=15 --shares=2 \
 		--every-step
 
 # Takes a continuous backup through an operator's steps (SEEDS) and through S3 faults under load (FAULT_SEEDS), and compares
@@ -123,71 +123,71 @@ survival: FAULT_SEEDS = 1-100
 survival: JOBS = 16
 survival: deps
 	$(if $(SERVER),,tools/tuned cargo build --release)
-	$(LIFECYCLE) -m survival "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" --seeds=$(SEEDS) \
+	$(LIFECYCLE) -m faults.survival "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" --seeds=$(SEEDS) \
 		--fault-seeds=$(FAULT_SEEDS) --jobs=$(JOBS) $(ARGS)
 
 # Runs two short seeds of `make survival` on the debug build: one with MinIO, and one with a directory.
 survival-short: deps
 	$(BUILD_DEBUG)
-	$(LIFECYCLE) -m survival "$(TARGET)/debug/kube-apiserver" --cases=none --seeds=10,17 --steps=3
+	$(LIFECYCLE) -m faults.survival "$(TARGET)/debug/kube-apiserver" --cases=none --seeds=10,17 --steps=3
 
 # Puts aggregated servers through an operator's mistakes, seeded faults and a rolling restart, and everything that the server
 # calls through the faults of a network, beside the Go server. It needs a quiet machine. ARGS=--help lists the options.
 aggregation: SEEDS = 1-40
 aggregation: deps
 	tools/tuned cargo build --release -p kube-apiserver -p samples
-	$(LIFECYCLE) -m aggregation "$(TARGET)/release/kube-apiserver" --mistakes --seeds=$(SEEDS) --max-recovery=10 \
+	$(LIFECYCLE) -m faults.aggregation "$(TARGET)/release/kube-apiserver" --mistakes --seeds=$(SEEDS) --max-recovery=10 \
 		--rollout="$(TARGET)/release/lamp-apiserver" --network=1-8 --go="$$(tools/go-peers)/kube-apiserver" $(ARGS)
 
 # Runs `make aggregation` on the debug build, with one seed for each HTTP version, and without time limits or the Go server.
 aggregation-short: deps
 	$(BUILD_DEBUG)
-	$(LIFECYCLE) -m aggregation "$(TARGET)/debug/kube-apiserver" --mistakes --seeds=1-2 \
+	$(LIFECYCLE) -m faults.aggregation "$(TARGET)/debug/kube-apiserver" --mistakes --seeds=1-2 \
 		--rollout="$(TARGET)/debug/lamp-apiserver" --requests=300 --network=2
 
 # Interrupts the manual's swap for a kubeadm node at each of its lines, starting from the stock Go server. SERVER names a
 # binary to use instead of the debug build. ARGS=--help lists the options.
 swap: deps
 	$(if $(SERVER),,$(BUILD_DEBUG))
-	$(CHAOS) -m swap "$(or $(SERVER),$(TARGET)/debug/kube-apiserver)" --go $(ARGS)
+	$(CHAOS) -m faults.swap "$(or $(SERVER),$(TARGET)/debug/kube-apiserver)" --go $(ARGS)
 
 # Runs `make swap` at a few lines, with the debug build in the Go server's place.
 swap-short: deps
 	$(BUILD_DEBUG)
-	$(CHAOS) -m swap "$(TARGET)/debug/kube-apiserver" --short
+	$(CHAOS) -m faults.swap "$(TARGET)/debug/kube-apiserver" --short
 
 # Adds, changes and drops each flag that shapes state, on a used data directory. The suite runs a part of it.
 flag-changes:
 	$(if $(SERVER),,$(BUILD_DEBUG))
-	$(CHAOS) -m flag_changes "$(or $(SERVER),$(TARGET)/debug/kube-apiserver)" $(ARGS)
+	$(CHAOS) -m faults.flag_changes "$(or $(SERVER),$(TARGET)/debug/kube-apiserver)" $(ARGS)
 
 # Replaces and rotates each key as docs/guides/keys.md says, under load, on the embedded store and on replicas. SERVER names
 # a binary, beside lamp-apiserver, to use instead of the debug build. ARGS=--help lists the options. Needs root and Debian.
 keys: deps
 	$(if $(SERVER),,$(BUILD_DEBUG))
 	for store in embedded etcd; do \
-	    STORE=$$store PYTHONPATH=integration-tests integration-tests/cluster/run none \
-	        python3 -B -m keys "$(or $(SERVER),$(TARGET)/debug/kube-apiserver)" $(ARGS) || exit; \
+	    STORE=$$store PYTHONPATH=integration-tests integration-tests/release/cluster/run none \
+	        python3 -B -m release.keys "$(or $(SERVER),$(TARGET)/debug/kube-apiserver)" $(ARGS) || exit; \
 	done
 
 # Runs the image of `make dist` on a kubeadm cluster, through a comparison, server swaps, an upgrade, restarts and etcd
 # faults. Needs root and Debian.
 cluster: deps dist
 	$(BUILD_DEBUG)
-	integration-tests/cluster/run "$(PACKAGES)"/*.oci.tar integration-tests/cluster/compare "$(TARGET)/debug/lamp-apiserver"
-	integration-tests/cluster/run "$(PACKAGES)"/*.oci.tar integration-tests/cluster/swap-image
-	integration-tests/cluster/run "$(PACKAGES)"/*.oci.tar integration-tests/cluster/upgrade
-	integration-tests/cluster/run "$(PACKAGES)"/*.oci.tar
-	STORE=embedded integration-tests/cluster/run "$(PACKAGES)"/*.oci.tar
-	FIRST=ours integration-tests/cluster/run "$(PACKAGES)"/*.oci.tar integration-tests/cluster/statefulset
-	integration-tests/cluster/run "$(PACKAGES)"/*.oci.tar integration-tests/cluster/refusals
+	integration-tests/release/cluster/run "$(PACKAGES)"/*.oci.tar integration-tests/release/cluster/compare "$(TARGET)/debug/lamp-apiserver"
+	integration-tests/release/cluster/run "$(PACKAGES)"/*.oci.tar integration-tests/release/cluster/swap-image
+	integration-tests/release/cluster/run "$(PACKAGES)"/*.oci.tar integration-tests/release/cluster/upgrade
+	integration-tests/release/cluster/run "$(PACKAGES)"/*.oci.tar
+	STORE=embedded integration-tests/release/cluster/run "$(PACKAGES)"/*.oci.tar
+	FIRST=ours integration-tests/release/cluster/run "$(PACKAGES)"/*.oci.tar integration-tests/release/cluster/statefulset
+	integration-tests/release/cluster/run "$(PACKAGES)"/*.oci.tar integration-tests/release/cluster/refusals
 
 # Tries --read-only and `check --compare` beside the stock Go servers of 1.33 and 1.34, with churn, planted differences and
 # errors, and measures the comparison at two sizes. SERVER names a binary, beside lamp-apiserver, to use instead of a release build.
 trial: deps
 	$(if $(SERVER),,tools/tuned cargo build --release -p kube-apiserver -p samples)
 	for version in 1.33.4 1.34.3; do \
-	    $(CHAOS) -m trial "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" --peers="$$(tools/go-peers $$version)" \
+	    $(CHAOS) -m compare.trial "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" --peers="$$(tools/go-peers $$version)" \
 	        --runs=10 --one-by-one --pods=2000 $(ARGS) || exit; \
 	done
 
@@ -195,87 +195,87 @@ trial: deps
 # measurement. ARGS=--go=PATH names another Go server than 1.34's.
 trial-short: deps
 	$(BUILD_DEBUG)
-	$(CHAOS) -m trial "$(TARGET)/debug/kube-apiserver" $(ARGS)
+	$(CHAOS) -m compare.trial "$(TARGET)/debug/kube-apiserver" $(ARGS)
 
 # Sends generated requests to this server and the stock Go server, and prints each difference as a scenario
-# (integration-tests/differential/README.md). SERVER names a binary to use instead of a release build.
+# (integration-tests/compare/differential/README.md). SERVER names a binary to use instead of a release build.
 differential: deps
 	$(if $(SERVER),,tools/tuned cargo build --release)
-	$(LIFECYCLE) -m differential "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" $(ARGS)
-	$(if $(ARGS),,$(LIFECYCLE) -m differential "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" --families=combinations)
-	$(if $(ARGS),,$(LIFECYCLE) -m differential "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" --families=access \
+	$(LIFECYCLE) -m compare.differential "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" $(ARGS)
+	$(if $(ARGS),,$(LIFECYCLE) -m compare.differential "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" --families=combinations)
+	$(if $(ARGS),,$(LIFECYCLE) -m compare.differential "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" --families=access \
 		--profile=all)
 
 # Tests the comparison of `make differential`, and runs a fixed set of its cases against the debug build. Each seed of
 # the combinations gives one case.
 differential-short: deps
-	$(LIFECYCLE) -m unittest discover integration-tests/differential/tests
+	$(LIFECYCLE) -m unittest discover integration-tests/compare/differential/tests
 	$(BUILD_DEBUG)
-	$(LIFECYCLE) -m differential "$(TARGET)/debug/kube-apiserver" --requests=3000 --mutate=0.1
-	$(LIFECYCLE) -m differential "$(TARGET)/debug/kube-apiserver" --families=combinations \
+	$(LIFECYCLE) -m compare.differential "$(TARGET)/debug/kube-apiserver" --requests=3000 --mutate=0.1
+	$(LIFECYCLE) -m compare.differential "$(TARGET)/debug/kube-apiserver" --families=combinations \
 		--kinds=customresourcedefinitions,deployments --seeds=7,8,12,13 --requests=4 --shrink-seconds=120
-	$(LIFECYCLE) -m differential "$(TARGET)/debug/kube-apiserver" --families=access --requests=800
+	$(LIFECYCLE) -m compare.differential "$(TARGET)/debug/kube-apiserver" --families=access --requests=800
 
 # Runs only the scenarios of `make differential`, against the debug build.
 compare: deps
 	$(if $(SERVER),,$(BUILD_DEBUG))
-	$(LIFECYCLE) -m differential "$(or $(SERVER),$(TARGET)/debug/kube-apiserver)" --families=scenarios $(ARGS)
+	$(LIFECYCLE) -m compare.differential "$(or $(SERVER),$(TARGET)/debug/kube-apiserver)" --families=scenarios $(ARGS)
 
 # Sends one workload to the debug build and the Go server, and compares their metrics. ARGS=--update writes
 # integration-tests/tests/metrics.tsv.
 metrics: deps
 	$(if $(SERVER),,$(BUILD_DEBUG))
-	$(CHAOS) -m metrics "$(or $(SERVER),$(TARGET)/debug/kube-apiserver)" "$$(tools/go-peers)/kube-apiserver" $(ARGS)
+	$(CHAOS) -m compare.metrics "$(or $(SERVER),$(TARGET)/debug/kube-apiserver)" "$$(tools/go-peers)/kube-apiserver" $(ARGS)
 
 # Compares the verdicts of `validate` with those of the stock server, on the manifests in the directories SOURCES.
 agreement: deps
 	$(if $(SERVER),,tools/tuned cargo build --release)
 	rm -rf "$(TARGET)/agreement"
-	$(LIFECYCLE) -m agreement "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" $(SOURCES) --out="$(TARGET)/agreement"
+	$(LIFECYCLE) -m compare.agreement "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" $(SOURCES) --out="$(TARGET)/agreement"
 
 # Compares the warnings on CRD changes with what the Go server prunes. Each of PROJECTS has a directory for each release.
 crd-releases: deps
 	$(if $(SERVER),,tools/tuned cargo build --release)
-	$(LIFECYCLE) -m crd_changes.releases "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" $(PROJECTS)
+	$(LIFECYCLE) -m compare.crd_changes.releases "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" $(PROJECTS)
 
-# Checks protection and the migration on generated CRD changes (integration-tests/crd_changes/README.md). SERVER names a
+# Checks protection and the migration on generated CRD changes (integration-tests/compare/crd_changes/README.md). SERVER names a
 # binary to use instead of a release build.
 safeguards:
 	$(if $(SERVER),,tools/tuned cargo build --release)
-	$(CHAOS) -m crd_changes.safeguards "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" $(ARGS)
+	$(CHAOS) -m compare.crd_changes.safeguards "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" $(ARGS)
 
 # Runs `make safeguards` against the debug build, with two seeds for each webhook and some that have found faults.
 safeguards-short:
 	$(BUILD_DEBUG)
-	$(CHAOS) -m crd_changes.safeguards "$(TARGET)/debug/kube-apiserver" --seeds=1-12,14,23,54,57,58,89
+	$(CHAOS) -m compare.crd_changes.safeguards "$(TARGET)/debug/kube-apiserver" --seeds=1-12,14,23,54,57,58,89
 
 # Measures the warnings on CRD changes at 10,000 and 100,000 objects.
 bench-crd-changes:
 	$(if $(SERVER),,tools/tuned cargo build --release)
-	$(LIFECYCLE) -m crd_changes.cost "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" $(ARGS)
+	$(LIFECYCLE) -m compare.crd_changes.cost "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" $(ARGS)
 
 # Runs the same workloads on simulated nodes and under the stock controller manager and scheduler, and compares the
-# results (integration-tests/simulation/README.md). SERVER names a binary to use instead of a release build.
+# results (integration-tests/compare/simulation/README.md). SERVER names a binary to use instead of a release build.
 simulation: deps
 	$(if $(SERVER),,tools/tuned cargo build --release)
-	$(LIFECYCLE) -m simulation "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" $(ARGS)
+	$(LIFECYCLE) -m compare.simulation "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" $(ARGS)
 
 # Tests the comparison of `make simulation`, and runs a few of its scenarios against the debug build.
 simulation-short: deps
-	$(LIFECYCLE) -m unittest discover integration-tests/simulation/tests
+	$(LIFECYCLE) -m unittest discover integration-tests/compare/simulation/tests
 	$(BUILD_DEBUG)
-	$(LIFECYCLE) -m simulation "$(TARGET)/debug/kube-apiserver" --seeds=1,3 --steps=5 $(ARGS)
+	$(LIFECYCLE) -m compare.simulation "$(TARGET)/debug/kube-apiserver" --seeds=1,3 --steps=5 $(ARGS)
 
 # Takes generated graphs of owners apart under our garbage collector and namespace controller, and under the stock ones
-# (integration-tests/ownership/README.md). SERVER names a binary to use instead of a release build.
+# (integration-tests/compare/ownership/README.md). SERVER names a binary to use instead of a release build.
 ownership: deps
 	$(if $(SERVER),,tools/tuned cargo build --release)
-	$(LIFECYCLE) -m ownership "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" $(ARGS)
+	$(LIFECYCLE) -m compare.ownership "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" $(ARGS)
 
 # Runs each form of owner reference of `make ownership` once, against the debug build.
 ownership-short: deps
 	$(BUILD_DEBUG)
-	$(LIFECYCLE) -m ownership "$(TARGET)/debug/kube-apiserver" --families=reference --seeds=1-25 --steps=2 $(ARGS)
+	$(LIFECYCLE) -m compare.ownership "$(TARGET)/debug/kube-apiserver" --families=reference --seeds=1-25 --steps=2 $(ARGS)
 
 # Compares this server with the Go server on everything that Go stores, including an old release, and on odd responses
 # of webhooks.
@@ -285,12 +285,12 @@ interop: deps
 # Tests the page of `kube-apiserver status` in Chromium, and writes its screenshots. Needs `chromium` on PATH.
 status-page:
 	$(if $(SERVER),,$(BUILD_DEBUG))
-	$(CHAOS) -m status.page "$(or $(SERVER),$(TARGET)/debug/kube-apiserver)" "$(TARGET)/status-page"
+	$(CHAOS) -m release.status.page "$(or $(SERVER),$(TARGET)/debug/kube-apiserver)" "$(TARGET)/status-page"
 
 # Compares the CPU time of a status report with that of one list of 150,000 pods.
 bench-status:
 	$(if $(SERVER),,tools/tuned cargo build --release)
-	$(CHAOS) -m status.cost "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" $(ARGS)
+	$(CHAOS) -m release.status.cost "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" $(ARGS)
 
 # Replays the recordings of the Go server, if they are beside the checkout.
 recordings:
@@ -302,20 +302,20 @@ else
 endif
 
 # Compares this server with the Go server, runs a full-size cluster, and measures a stand-alone server and simulated
-# nodes (integration-tests/bench/README.md). ARGS adds parts and flags. SERVER and BENCH name binaries to use instead of
+# nodes (integration-tests/speed/bench/README.md). ARGS adds parts and flags. SERVER and BENCH name binaries to use instead of
 # release builds. A run is killed after TIMEOUT seconds.
 TIMEOUT = 10800
 bench-bounds bench-serial bench-cluster bench-neighbors bench-patches bench-proxy bench-scale bench-standalone bench-simulation bench-validate bench-versions: bench-%: deps
 	$(if $(SERVER),,tools/tuned cargo build --release -p kube-apiserver -p etcd-server)
 	$(if $(BENCH),,$(BUILD_BENCH))
-	@integration-tests/bench/run $(TIMEOUT) "$(or $(BENCH),$(TARGET)/release/bench)" $* --out "$(TARGET)/charts" \
+	@integration-tests/speed/bench/run $(TIMEOUT) "$(or $(BENCH),$(TARGET)/release/bench)" $* --out "$(TARGET)/charts" \
 		--server "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" --go "$$(tools/go-peers)/kube-apiserver" $(ARGS)
 
 # Counts the instructions of each operation, and compares them with their ceilings. Needs valgrind.
 instructions:
 	$(if $(SERVER),,tools/tuned cargo build --release)
 	$(if $(BENCH),,$(BUILD_BENCH))
-	integration-tests/bench/instructions "$(or $(BENCH),$(TARGET)/release/bench)" \
+	integration-tests/speed/bench/instructions "$(or $(BENCH),$(TARGET)/release/bench)" \
 		"$(or $(SERVER),$(TARGET)/release/kube-apiserver)" $(ARGS)
 
 # Grows every list, map and string of every kind, and fails if allocations grow faster. ARGS=--help lists the options.
@@ -323,6 +323,6 @@ instructions:
 cost: deps
 	COST_ARGS='--long $(ARGS)' cargo test -p bench --test integration -- --ignored cost::
 
-# Sets the hot paths' ceilings in integration-tests/bench/tests/allocations.tsv to what is measured now.
+# Sets the hot paths' ceilings in integration-tests/speed/bench/tests/allocations.tsv to what is measured now.
 allocations:
 	UPDATE_CEILINGS=1 cargo test --workspace --test integration allocations:: -- --nocapture

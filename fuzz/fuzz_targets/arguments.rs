@@ -35,9 +35,9 @@ mod flags {
     }
 }
 
-#[path = "../../crates/configuration/src/record/paths.rs"]
+#[path = "../../crates/features/configuration/src/record/paths.rs"]
 mod paths;
-#[path = "../../crates/configuration/src/record/shown.rs"]
+#[path = "../../crates/features/configuration/src/record/shown.rs"]
 mod shown;
 
 use std::path::{Path, PathBuf};

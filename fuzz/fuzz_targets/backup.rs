@@ -9,11 +9,11 @@ extern crate self as pki;
 extern crate self as platform;
 
 mod archive;
-#[path = "../../crates/continuous-backup/src/names.rs"]
+#[path = "../../crates/features/continuous-backup/src/names.rs"]
 mod names;
-#[path = "../../crates/continuous-backup/src/segment.rs"]
+#[path = "../../crates/features/continuous-backup/src/segment.rs"]
 mod segment;
-#[path = "../../crates/continuous-backup/src/time.rs"]
+#[path = "../../crates/features/continuous-backup/src/time.rs"]
 mod time;
 
 use std::{

@@ -2,7 +2,7 @@
 //! accepted without its signature, and a key survives being published as a JSON Web Key.
 #![no_main]
 
-#[path = "../../crates/authn/src/jwt/mod.rs"]
+#[path = "../../crates/framework/authn/src/jwt/mod.rs"]
 #[allow(dead_code, unused_imports)] // what the server alone calls
 mod jwt;
 

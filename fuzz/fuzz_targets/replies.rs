@@ -3,15 +3,15 @@
 #![no_main]
 #![allow(dead_code)] // what the server alone calls
 
-#[path = "../../crates/outbound/src/forward_proxy/connect.rs"]
+#[path = "../../crates/io/outbound/src/forward_proxy/connect.rs"]
 mod connect;
 #[path = "../../kube-core/src/subresources/connect/rewrite/html.rs"]
 mod html;
-#[path = "../../crates/outbound/src/client/observed.rs"]
+#[path = "../../crates/io/outbound/src/client/observed.rs"]
 mod observed;
-#[path = "../../crates/continuous-backup/src/destination/responses.rs"]
+#[path = "../../crates/features/continuous-backup/src/destination/responses.rs"]
 mod responses;
-#[path = "../../crates/outbound/src/forward_proxy/socks.rs"]
+#[path = "../../crates/io/outbound/src/forward_proxy/socks.rs"]
 mod socks;
 mod streams;
 #[path = "../../kube-core/src/subresources/connect/rewrite/tag.rs"]

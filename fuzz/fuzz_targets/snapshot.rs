@@ -3,7 +3,7 @@
 #![no_main]
 
 mod database;
-#[path = "../../crates/storage/src/embedded/format.rs"]
+#[path = "../../crates/io/storage/src/embedded/format.rs"]
 #[allow(dead_code)] // what the server alone calls
 mod format;
 

@@ -4,17 +4,17 @@
 #![allow(dead_code)] // what the server alone calls
 
 mod database;
-#[path = "../../crates/storage/src/embedded/format.rs"]
+#[path = "../../crates/io/storage/src/embedded/format.rs"]
 mod format;
-#[path = "../../crates/storage/src/embedded/frame.rs"]
+#[path = "../../crates/io/storage/src/embedded/frame.rs"]
 mod frame;
-#[path = "../../crates/etcd-server/src/key.rs"]
+#[path = "../../crates/io/etcd-server/src/key.rs"]
 mod key;
-#[path = "../../crates/storage/src/embedded/memtable.rs"]
+#[path = "../../crates/io/storage/src/embedded/memtable.rs"]
 mod memtable;
-#[path = "../../crates/storage/src/embedded/pages.rs"]
+#[path = "../../crates/io/storage/src/embedded/pages.rs"]
 mod pages;
-#[path = "../../crates/etcd-server/src/record.rs"]
+#[path = "../../crates/io/etcd-server/src/record.rs"]
 mod record;
 
 use bytes::Bytes;

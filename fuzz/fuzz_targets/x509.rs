@@ -8,8 +8,8 @@ use libfuzzer_sys::fuzz_target;
 use x509::{Certificate, CertificateRequest, Issuer, Purpose, Roots, SubjectKey, Terms};
 
 static ISSUER: LazyLock<Issuer> = LazyLock::new(|| {
-    let certificate = include_bytes!("../../crates/x509/src/testdata/v1.crt");
-    Issuer::from_pem(certificate, include_bytes!("../../crates/x509/src/testdata/v1.key")).expect("a key pair")
+    let certificate = include_bytes!("../../crates/foundation/x509/src/testdata/v1.crt");
+    Issuer::from_pem(certificate, include_bytes!("../../crates/foundation/x509/src/testdata/v1.key")).expect("a key pair")
 });
 
 fuzz_target!(|bytes: &[u8]| {

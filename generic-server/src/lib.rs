@@ -93,7 +93,7 @@ pub mod server;
 pub mod table;
 pub mod tasks;
 #[cfg(test)]
-#[path = "../../crates/registry/tests/rows/mod.rs"]
+#[path = "../../crates/framework/registry/tests/rows/mod.rs"]
 mod testing;
 #[cfg(feature = "tracing")]
 #[doc(hidden)]

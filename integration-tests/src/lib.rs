@@ -19,7 +19,7 @@ mod logs;
 mod polling;
 mod proxy;
 pub mod scenario;
-#[path = "../../crates/storage/tests/integration/scratch/mod.rs"]
+#[path = "../../crates/io/storage/tests/integration/scratch/mod.rs"]
 mod scratch;
 mod server;
 mod tokens;

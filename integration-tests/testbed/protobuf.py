@@ -12,7 +12,7 @@ from . import TESTS, nesting
 from .client import Json
 
 MEDIA_TYPE = "application/vnd.kubernetes.protobuf"
-TABLE = TESTS.parent / "crates/apimachinery/src/schema/builtin/types.tsv"
+TABLE = TESTS.parent / "crates/foundation/apimachinery/src/schema/builtin/types.tsv"
 ROWS = [line.split("\t") for line in TABLE.read_text().splitlines()]
 TYPES = {name: text for name, _, text in ROWS}
 KINDS = {kind: name for name, kinds, _ in ROWS for kind in kinds.replace(",", " ").split()}

@@ -15,7 +15,7 @@ from pathlib import Path
 
 import golang
 
-TYPES = Path(__file__).parents[2] / "crates/apimachinery/src/schema/builtin/types.tsv"
+TYPES = Path(__file__).parents[2] / "crates/foundation/apimachinery/src/schema/builtin/types.tsv"
 MARKER = re.compile(r"\+?k8s:(\w+)(?:\((.*?)\))?(?:=(.*?))?(?: #.*)?")
 # The rules that the table spells as their markers do.
 VERBATIM = {"forbidden", "format", "immutable", "maxBytes", "maxItems", "maxLength", "maximum", "minimum"}

@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
-FEATURES = Path(__file__).resolve().parents[2] / "crates/registry/src/features"
+FEATURES = Path(__file__).resolve().parents[2] / "crates/framework/registry/src/features"
 # The minor version that starts it, the stage, and the preset.
 Phase = tuple[int, str, str]
 

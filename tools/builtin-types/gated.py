@@ -3,7 +3,7 @@
 
 generate.py writes both tables. After a change to gates.txt alone, this is enough:
 
-    tools/builtin-types/gated.py > crates/apimachinery/src/schema/builtin/gated.tsv
+    tools/builtin-types/gated.py > crates/foundation/apimachinery/src/schema/builtin/gated.tsv
 
 A line is `type TAB gate TAB path path…`: where the gate's members are in an object of the type's kind. A path's steps
 are members, followed by `[]` for their items or `{}` for their values. gates.txt says what may come at the end.
@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Any
 
 HERE = Path(__file__).resolve().parent
-TABLES = HERE.parent.parent / "crates/apimachinery/src/schema/builtin"
+TABLES = HERE.parent.parent / "crates/foundation/apimachinery/src/schema/builtin"
 
 
 def parts(fields: dict[str, Any]) -> Iterator[tuple[str, str]]:

@@ -68,7 +68,7 @@ def main(minor: int, old: Path, new: Path) -> None:
     table = CHECKOUT / f"kube-core/src/validation/declared/1.{minor}.txt"
     if not table.exists() or table.read_text() != declared:
         table.write_text(declared)
-    section("Gates to edit by hand, in crates/registry/src/features", feature_gates.differences(minor, new))
+    section("Gates to edit by hand, in crates/framework/registry/src/features", feature_gates.differences(minor, new))
     section("New or promoted gates that no code asks for", unused_gates(minor))
     section("Rows", kinds(minor, new))
     section("Fields", fields(minor, new))

@@ -40,7 +40,7 @@ pub mod record {
     }
 }
 
-#[path = "../../../crates/backup/src"]
+#[path = "../../../crates/features/backup/src"]
 mod backup {
     mod archive;
 

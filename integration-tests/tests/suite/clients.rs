@@ -1,4 +1,4 @@
-//! The JDK's HTTP client and the official Node client. Their cases are in `integration-tests/clients`.
+//! The JDK's HTTP client and the official Node client. Their cases are in `integration-tests/usage/clients`.
 
 use std::{
     path::{Path, PathBuf},
@@ -17,9 +17,9 @@ pub(crate) fn installed(name: &str) -> PathBuf {
     path
 }
 
-/// Returns the path of a file in `integration-tests/clients`.
+/// Returns the path of a file in `integration-tests/usage/clients`.
 pub(crate) fn source(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("clients").join(name)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("usage/clients").join(name)
 }
 
 /// Runs a program as the server's administrator, and returns its output. Panics if it fails.

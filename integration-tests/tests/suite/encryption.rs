@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use crate::reloads::{reloads, replace};
 
-#[path = "../../../crates/storage/tests/integration/encrypt/plugin.rs"]
+#[path = "../../../crates/io/storage/tests/integration/encrypt/plugin.rs"]
 #[allow(dead_code, unreachable_pub, clippy::unwrap_used, reason = "made for the storage's own tests")]
 pub(crate) mod plugin;
 

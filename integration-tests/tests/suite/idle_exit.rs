@@ -1,4 +1,4 @@
-//! Socket activation and `--idle-exit`. The tests act as the service manager; `integration-tests/packages` has systemd.
+//! Socket activation and `--idle-exit`. The tests act as the service manager; `integration-tests/release/packages` has systemd.
 
 use std::{
     thread,

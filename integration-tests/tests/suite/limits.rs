@@ -39,7 +39,8 @@ fn collect(path: &str, sources: &mut BTreeMap<String, String>) {
             }
         }
     } else if let Some(file) = path.strip_suffix(".rs") {
-        let file = file.trim_start_matches("crates/").replace("/src/", "/");
+        let in_layer = file.strip_prefix("crates/").and_then(|it| it.split_once('/'));
+        let file = in_layer.map_or(file, |(_, file)| file).replace("/src/", "/");
         let code = fs::read_to_string(whole).expect("a source file");
         let code = code.split("\nmod tests {\n").next().unwrap_or_default();
         sources.insert(file, code.to_owned());

@@ -1,4 +1,4 @@
-//! The README and the manual: their commands work as written (`integration-tests/manual/run`), and their links resolve.
+//! The README and the manual: their commands work as written (`integration-tests/usage/manual/run`), and their links resolve.
 
 use std::{
     collections::BTreeSet,
@@ -41,7 +41,7 @@ fn has_commands(page: &Path) -> bool {
 
 /// Runs a page. The error has its transcript.
 fn run(page: &Path, options: &[&str]) -> Result<(), String> {
-    let mut runner = Command::new(Path::new(ROOT).join("integration-tests/manual/run"));
+    let mut runner = Command::new(Path::new(ROOT).join("integration-tests/usage/manual/run"));
     let output = runner.arg(binary()).arg(page).args(options).output().expect("the runner starts");
     if output.status.success() {
         return Ok(());

@@ -9,40 +9,38 @@ use std::{
 
 use serde_json::Value;
 
-/// The crate layers, bottom up. Each crate depends only on lower layers.
-const LAYERS: [&[&str]; 20] = [
-    &["workspace-hack"],
-    &["boxed", "platform", "server-local", "tonic-prost-build"],
-    &["apimachinery", "histograms", "net", "profiles"],
-    &["supervisor"],
-    &["reload"],
-    &["flags", "flowcontrol", "traces", "x509"],
-    &["audit", "cel", "storage", "streaming"],
-    &["outbound", "etcd-server"],
-    &["auth"],
-    &["authn", "authz", "registry"],
-    &["generic-server"],
-    &["admission", "pki"],
-    &["kube-core", "apiextensions", "aggregator", "samples"],
-    &["controllers", "validate", "configuration"],
-    &["simulation", "activity", "run-as", "status", "manifests"],
-    &["backup", "revocation"],
-    &["continuous-backup"],
-    &["assembly"],
-    &["kube-apiserver", "integration-tests"],
-    &["bench", "operator-tests"],
+/// The layers, bottom up: each one's folder in `crates`, and the other folders that belong to it.
+const LAYERS: [(&str, &[&str]); 6] = [
+    ("foundation", &["tools"]),
+    ("io", &[]),
+    ("framework", &["generic-server"]),
+    ("servers", &["aggregator", "kube-core", "apiextensions", "generic-server/samples"]),
+    ("features", &[]),
+    ("program", &["", "integration-tests"]),
 ];
 
 /// Crates, and what they must not need in the binary, directly or not.
-const INDEPENDENT: [(&[&str], &[&str]); 4] = [
+const INDEPENDENT: [(&[&str], &[&str]); 7] = [
+    (&["aggregator", "kube-core", "apiextensions"], &["aggregator", "kube-core", "apiextensions"]),
+    (&["registry"], &["authn", "authz"]),
+    (&["storage"], &["outbound"]),
     (&["outbound", "authn", "authz"], &["storage"]),
     (&["pki"], &["configuration", "kube-core"]),
     (&["revocation", "controllers", "simulation"], &["configuration"]),
     (&["configuration", "pki", "revocation", "backup", "continuous-backup"], &["controllers", "simulation"]),
 ];
 
-fn layer_of(name: &str) -> Option<usize> {
-    LAYERS.iter().position(|layer| layer.contains(&name))
+/// Returns the position of the layer that has a package's directory.
+fn layer_of(directory: &Path) -> usize {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the checkout");
+    let directory = directory.strip_prefix(root).expect("a path in the checkout");
+    let has = |(name, others): &(&str, &[&str]), folder: &Path| {
+        folder == Path::new("crates").join(name) || others.iter().any(|other| folder == Path::new(other))
+    };
+    // Only the binary's own package is at the root.
+    let mut folders = directory.ancestors().filter(|folder| *folder == directory || *folder != Path::new(""));
+    let layer = folders.find_map(|folder| LAYERS.iter().position(|layer| has(layer, folder)));
+    layer.unwrap_or_else(|| panic!("{} is in no layer's folder", directory.display()))
 }
 
 /// Returns the workspace's packages, as cargo describes them.
@@ -57,14 +55,13 @@ fn packages() -> Vec<Value> {
 }
 
 #[test]
-fn crates_depend_only_downwards() {
+fn no_crate_depends_on_a_higher_layer() {
     for package in packages() {
-        let name = package["name"].as_str().expect("a name");
-        let layer = layer_of(name).unwrap_or_else(|| panic!("{name} has no place in the order yet"));
+        let manifest = Path::new(package["manifest_path"].as_str().expect("a path"));
+        let layer = layer_of(manifest.parent().expect("a directory"));
         for dependency in package["dependencies"].as_array().expect("dependencies") {
-            let on = dependency["name"].as_str().expect("a name");
-            let below = layer_of(on).is_some_and(|other| other < layer);
-            assert!(!dependency["path"].is_string() || below, "{name} must not depend on {on}");
+            let is_higher = dependency["path"].as_str().is_some_and(|path| layer_of(Path::new(path)) > layer);
+            assert!(!is_higher, "{} must not depend on {}", package["name"], dependency["name"]);
         }
     }
 }
@@ -107,8 +104,12 @@ fn independent_crates_stay_apart() {
 #[test]
 fn log_filter_names_the_dependencies_that_log() {
     let filter = include_str!("../../../generic-server/src/logging/mod.rs");
+    let ours = packages();
     for (name, dependencies) in shipped_graph() {
-        if dependencies.contains("tracing") && layer_of(&name).is_none() && !name.starts_with("tracing") {
+        if dependencies.contains("tracing")
+            && ours.iter().all(|package| package["name"] != *name)
+            && !name.starts_with("tracing")
+        {
             let target = name.replace('-', "_");
             let is_named = filter.contains(&format!("\"{target}\"")) || filter.contains(&format!("\"{target}::\""));
             assert!(is_named, "add {target} to LIBRARIES in generic-server/src/logging/mod.rs");

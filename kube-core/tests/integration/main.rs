@@ -12,6 +12,6 @@ mod rbac;
 mod rows;
 mod served;
 mod summaries;
-#[path = "../../../crates/apimachinery/tests/integration/typed/mod.rs"]
+#[path = "../../../crates/foundation/apimachinery/tests/integration/typed/mod.rs"]
 mod typed;
 mod writes;

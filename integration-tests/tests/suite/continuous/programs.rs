@@ -9,7 +9,7 @@ fn minio_keeps_a_backup() {
     let mut command = isolated("python3");
     command
         .current_dir(env!("CARGO_MANIFEST_DIR"))
-        .args(["-B", "-m", "survival"])
+        .args(["-B", "-m", "faults.survival"])
         .arg(binary())
         .args(["--cases=quick", "--fault-seeds=1"]);
     let output = command.output().expect("python3 runs");

@@ -1,4 +1,4 @@
-//! Changed flags on a used data directory. The cases are in `integration-tests/flag_changes`.
+//! Changed flags on a used data directory. The cases are in `integration-tests/faults/flag_changes`.
 
 use integration_tests::{binary, isolated};
 
@@ -6,7 +6,10 @@ use integration_tests::{binary, isolated};
 #[ignore = "needs openssl, iproute2, user namespaces"]
 fn check_names_each_client_that_stops() {
     let mut command = isolated("python3");
-    command.args(["-B", "-m", "flag_changes", "--short"]).arg(binary()).env("PYTHONPATH", env!("CARGO_MANIFEST_DIR"));
+    command
+        .args(["-B", "-m", "faults.flag_changes", "--short"])
+        .arg(binary())
+        .env("PYTHONPATH", env!("CARGO_MANIFEST_DIR"));
     let output = command.output().expect("python3 runs");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&[output.stdout, output.stderr].concat()));
 }

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use super::*;
 
-const TABLE: &str = include_str!("../../../cluster/refusals.tsv");
+const TABLE: &str = include_str!("../../../release/cluster/refusals.tsv");
 
 fn collection(resource: &str) -> String {
     match resource {

@@ -9,7 +9,7 @@ use registry::resource::{Converter, Resource};
 #[allow(clippy::unreadable_literal, reason = "pasted from the test's message")]
 const EDITIONS: &[(u8, u64)] = &[(2, 3078622284808670582), (3, 16003530168563131560), (4, 3998531915029781307)];
 
-const SEAL: &str = include_str!("../../../../crates/registry/src/store/codec/seal.rs");
+const SEAL: &str = include_str!("../../../../crates/framework/registry/src/store/codec/seal.rs");
 
 /// Number of objects per kind and version.
 const EACH: u64 = 24;
@@ -122,7 +122,7 @@ fn the_edition_changes_with_types_defaults_and_conversions() {
     assert!(
         (edition, digest) == (last, recorded),
         "Types, defaults, conversions or EDITION changed, and objects that are already stored must be normalized \
-         again. Set EDITION to {next} in crates/registry/src/store/codec/seal.rs, and add \
+         again. Set EDITION to {next} in crates/framework/registry/src/store/codec/seal.rs, and add \
          `({next}, {digest})` to EDITIONS in kube-core/tests/integration/conversions/edition.rs."
     );
 }

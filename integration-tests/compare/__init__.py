@@ -1,0 +1,1 @@
+"""Harnesses that compare the server with the stock Kubernetes programs."""

@@ -1,0 +1,1 @@
+"""Harnesses that put the server through faults, restarts and changes."""

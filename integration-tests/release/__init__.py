@@ -1,0 +1,1 @@
+"""Checks of a release that need root, a cluster or a browser."""

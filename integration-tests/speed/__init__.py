@@ -1,0 +1,1 @@
+"""Measurements of the time and the memory that the server takes."""
