@@ -4,8 +4,7 @@
 
 /// Stands for the server's table, with a flag of each kind and those that a record treats specially.
 mod flags {
-    use ::flags::{Flag, Parser, ValueKind::*};
-    pub use ::flags::{Parsed, ValueKind};
+    use ::flags::{Flag, Parsed, Parser, ValueKind::*};
 
     pub static FLAGS: &[Flag] = &[
         Flag::new("a", Bool, "", ""),

@@ -17,6 +17,13 @@ mod pages;
 #[path = "../../crates/io/etcd-server/src/record.rs"]
 mod record;
 
+/// Stands for the count of disk space, which reads no input.
+mod disk_space {
+    pub fn footprint(_: &crate::format::Record<'_>) -> u64 {
+        0
+    }
+}
+
 use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
 use pages::{PAGE, Page, Pages, Widths, u64_at};

@@ -35,9 +35,10 @@ fn main() {
 
 /// Lists the server's sources; changes to them can make the tree dirty.
 fn sources() -> impl Iterator<Item = PathBuf> {
-    let root = Path::new("../..");
+    let root = Path::new("../../..");
     let top = [".", "aggregator", "apiextensions", "generic-server", "kube-core"].map(|name| root.join(name));
-    let supporting = fs::read_dir(root.join("crates")).into_iter().flatten().flatten().map(|entry| entry.path());
+    let within = |folder: PathBuf| fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
+    let supporting = within(root.join("crates")).flat_map(within);
     let of_crates = supporting.chain(top).flat_map(|it| ["Cargo.toml", "build.rs", "src"].map(|name| it.join(name)));
     // Cargo takes a missing path for a changed one.
     of_crates.chain([root.join("Cargo.lock")]).filter(|path| path.exists())

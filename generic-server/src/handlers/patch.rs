@@ -444,6 +444,10 @@ impl Change for Patch<'_> {
     fn notation(&self) -> Notation {
         self.notation.lock().clone()
     }
+
+    fn merge_patch(&self) -> Option<&Value> {
+        (self.document.kind == PatchType::Merge).then_some(&self.document.patch)
+    }
 }
 
 fn unknown_members(object: &Value, known: &[&str]) -> Vec<String> {

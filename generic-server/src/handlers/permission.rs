@@ -57,6 +57,10 @@ impl Change for Permitted<'_> {
         self.change.notation()
     }
 
+    fn merge_patch(&self) -> Option<&Value> {
+        self.change.merge_patch()
+    }
+
     fn tracks_fields(&self) -> bool {
         self.change.tracks_fields()
     }

@@ -734,11 +734,23 @@ fn reshaped(spec: &Value, is_up: bool) -> Value {
 
 #[test]
 fn removed_version_withdraws_or_refuses() {
+    withdraw_or_refuse(false);
+}
+
+#[test]
+fn renamed_field_may_stay_in_the_schema() {
+    withdraw_or_refuse(true);
+}
+
+fn withdraw_or_refuse(declares_old_name: bool) {
     let text = json!({"type": "string"});
     let disk = json!({"type": "object", "properties": {"size": text, "class": text}});
     let old = json!({"id": text, "colour": text, "weight": text, "disk": {"type": "array", "items": disk}});
-    let new =
+    let mut new =
         json!({"id": text, "color": text, "mass": text, "disk": disk, "mode": {"type": "string", "default": "a"}});
+    if declares_old_name {
+        new["colour"] = text.clone();
+    }
     let (server, webhook) = (start_with(&old, &["--migrate-custom-resources=false"]), converting(reshaped));
     store_in_v2(&server, &old, &new, Some(&webhook));
     let is_stored = || server.request("GET", &path("v2", ""), None).status == 200;

@@ -276,6 +276,35 @@ fn hidden_parts_of_nested_values() {
 }
 
 #[test]
+fn merge_patch_removes_the_hidden_fields_that_it_names() {
+    let text = json!({"type": "string"});
+    let new = json!({"size": text, "note": text, "backup": {"type": "object", "properties": {"to": text, "at": text}}});
+    let server = start_with(&[version_with("v1", json!({"size": text})), version_with("v2", new)]);
+    create(&server, "v2", "a", json!({"size": "1", "note": "n", "backup": {"to": "s3", "at": "noon"}}));
+    patch(&server, "v1", "a", &json!({"spec": {"note": null, "backup": {"at": null, "to": "unchecked"}}}));
+    assert_eq!(stored(&server, "a")["spec"], json!({"size": "1", "backup": {"to": "s3"}}));
+}
+
+#[test]
+fn policies_see_the_hidden_spec_that_is_kept() {
+    const ADMISSION: &str = "/apis/admissionregistration.k8s.io/v1";
+    let new = json!({"privileged": {"type": "boolean"}});
+    let server = start_with(&[version_with("v1", json!({})), version_with("v2", new)]);
+    create(&server, "v2", "a", json!({"replicas": 1, "privileged": true}));
+    let rule = json!({"apiGroups": [GROUP], "apiVersions": ["v2"], "resources": ["maps"], "operations": ["UPDATE"]});
+    let expression = "!has(object.metadata.labels) || !has(object.spec.privileged) || !has(oldObject.spec.privileged)";
+    let policy = json!({"matchConstraints": {"resourceRules": [rule]}, "validations": [{"expression": expression}]});
+    let binding = json!({"policyName": "p", "validationActions": ["Deny"]});
+    for (plural, spec) in [("validatingadmissionpolicies", policy), ("validatingadmissionpolicybindings", binding)] {
+        server.made(&format!("{ADMISSION}/{plural}"), json!({"metadata": {"name": "p"}, "spec": spec}));
+    }
+    let label = json!({"metadata": {"labels": {"env": "prod"}}});
+    let status = |version| server.request("PATCH", &format!("{}?dryRun=All", path(version, "a")), Some(&label)).status;
+    server.in_the_end("the policy applies", || status("v2") == 422);
+    assert_eq!(status("v1"), 422);
+}
+
+#[test]
 fn applied_field_that_its_version_hides_is_a_change() {
     let open = json!({"limits": {"type": "object"}});
     let declared = json!({"limits": {"type": "object", "properties": {"cpu": {"type": "string"}}}});

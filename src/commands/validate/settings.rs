@@ -150,13 +150,15 @@ pub(super) fn with_cluster_flags(given: &Parsed, plan: &Plan, reader: &mut Reade
 
 /// Returns what the flags ask to be read.
 pub(super) fn plan(flags: &Parsed) -> Result<Plan> {
-    let mut plan = Plan::default();
-    plan.renders = flags.bool("render");
-    plan.allowed = allowed(flags)?;
-    plan.trusts_renderers = !flags.bool("confine-renderers");
-    plan.pulls_charts = flags.bool("pull-charts");
-    plan.assumes_post_build = flags.bool("assume-post-build");
-    plan.paths = flags.operands.iter().map(PathBuf::from).collect();
+    let mut plan = Plan {
+        renders: flags.bool("render"),
+        allowed: allowed(flags)?,
+        trusts_renderers: !flags.bool("confine-renderers"),
+        pulls_charts: flags.bool("pull-charts"),
+        assumes_post_build: flags.bool("assume-post-build"),
+        paths: flags.operands.iter().map(PathBuf::from).collect(),
+        ..Plan::default()
+    };
     if plan.paths.is_empty() {
         plan.paths.push(if plan.renders { "." } else { "-" }.into());
     }
@@ -217,13 +219,18 @@ pub(super) fn options(flags: &Parsed) -> Result<Options> {
     if let Some(why) = names::dns1123_label(&namespace).first() {
         bail!("--namespace: {namespace:?} is invalid: {why}");
     }
-    let mut options = Options::default();
-    options.namespace = namespace;
-    options.user = (!user.is_empty()).then(|| engine::user(&user, &groups));
-    options.skipped = flags.list("skip");
-    options.rejected = flags.list("reject");
-    options.ignores_missing_schemas =
-        flags.bool(if flags.is_given("ignore-missing-schemas") { "ignore-missing-schemas" } else { "render" });
+    let mut options = Options {
+        namespace,
+        user: (!user.is_empty()).then(|| engine::user(&user, &groups)),
+        skipped: flags.list("skip"),
+        rejected: flags.list("reject"),
+        ignores_missing_schemas: flags.bool(if flags.is_given("ignore-missing-schemas") {
+            "ignore-missing-schemas"
+        } else {
+            "render"
+        }),
+        ..Options::default()
+    };
     options.apply_mode = match &*flags.text("apply-mode") {
         "" => None,
         "client-side" => Some(ApplyMode::ClientSide),

@@ -30,10 +30,11 @@ pub(super) struct Merged {
 
 /// Reads the settings file, and takes those of its flags that the command line does not give.
 pub(super) fn merge(given: &Parsed) -> Result<Merged> {
-    let mut source = SettingsSource::default();
-    source.allowed = settings::allowed(given)?;
-    source.named = given.is_given("config").then(|| given.text("config").into());
-    source.revision = given.is_given("config-revision").then(|| given.text("config-revision"));
+    let source = SettingsSource {
+        allowed: settings::allowed(given)?,
+        named: given.is_given("config").then(|| given.text("config").into()),
+        revision: given.is_given("config-revision").then(|| given.text("config-revision")),
+    };
     let first = given.operands.first().filter(|path| *path != "-").map_or(Path::new("."), Path::new);
     let file = if source.named.as_deref() == Some(Path::new("")) { Settings::default() } else { source.load(first)? };
 

@@ -5,7 +5,7 @@
 //! or to the crate `simulation`. While the former holds its lease, all controllers here stand down.
 //!
 //! ```
-//! use controllers::Selection;
+//! use kube_core::controllers::selection::Selection;
 //!
 //! let selection = Selection::parse(&["*", "-namespace-controller"]).unwrap();
 //! assert!(selection.has("garbage-collector-controller") && !selection.has("namespace-controller"));

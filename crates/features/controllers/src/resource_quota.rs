@@ -231,7 +231,7 @@ impl Controller {
         let status = [("hard", hard), ("used", used)].map(|(name, value)| (Str::new_static(name), value));
         let status = Value::from(Map::from_iter(status));
         if latest.get("status") == Some(&status) {
-            let resync = if aggregated.is_empty() { RESYNC } else { AGGREGATED_RESYNC };
+            let resync = if aggregated.has_other_kinds { AGGREGATED_RESYNC } else { RESYNC };
             return Ok(Outcome::After(if is_exact { resync } else { self.pause() }));
         }
         latest.set(&["status"], status);

@@ -109,6 +109,11 @@ impl Client {
         in_time(async { self.get(&self.locate(object).await?.0).await }).await
     }
 
+    /// Returns whether an object's kind is served, and has namespaces.
+    pub(crate) fn is_namespaced(&self, object: &Value) -> bool {
+        self.kinds.kind(kind_of(object).as_ref()).is_some_and(|entry| entry.row.namespaced)
+    }
+
     /// Returns the errors for the refusal of an object, with the causes that `validate` would name.
     pub(crate) fn explain(&self, object: &Value, status: &Status) -> Vec<Finding> {
         let kind = kind_of(object);
@@ -176,7 +181,9 @@ impl Client {
     pub(crate) fn is_transient(&self, object: &Value, status: &Status) -> bool {
         let Some(entry) = self.kinds.kind(kind_of(object).as_ref()) else { return false };
         let may_convert = entry.row.is_of_crd() && entry.registry.as_ref().is_some_and(|it| it.versions().len() > 1);
-        matches!(status.code, 409 | 429 | 503 | 504) && !may_convert
+        // Only a server that is ready can be emptied.
+        let is_full = status.details.iter().flat_map(|it| &it.causes).any(|cause| cause.reason == registry::STORE_FULL);
+        matches!(status.code, 409 | 429 | 503 | 504) && !may_convert && !is_full
     }
 
     /// Returns an object's path, and its namespace if its kind has them.

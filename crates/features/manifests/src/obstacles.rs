@@ -68,6 +68,10 @@ async fn of_account(client: &Client, secret: &Value) -> Result<Option<Finding>, 
 async fn of_owners(client: &Client, object: &Value) -> Option<Finding> {
     let owners = items(object, &["metadata", "ownerReferences"]);
     for owner in owners {
+        // The collector cannot look for such an owner, and leaves the object alone.
+        if client.is_namespaced(owner) && !client.is_namespaced(object) {
+            return None;
+        }
         let uid = uid_of(client, owner, namespace_of(object)).await.ok()?;
         if uid.is_some_and(|uid| uid == text(owner, &["uid"])) {
             return None;

@@ -21,7 +21,7 @@ const MEMBERS: &[&str] = &["data"];
 
 /// Returns the container's variables: those of Services, and over them those that it defines.
 pub(crate) async fn variables(api: &Api, container: &Container) -> Result<Variables> {
-    let mut all = service_links::variables(api, &container.pod).await?;
+    let mut all = service_links::variables(api, &container.pod).await;
     for source in items(&container.spec, &["envFrom"]) {
         for (member, resource) in [("configMapRef", "configmaps"), ("secretRef", "secrets")] {
             let Some(reference) = source.get(member) else { continue };

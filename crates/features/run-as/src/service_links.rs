@@ -2,22 +2,25 @@
 
 use std::collections::BTreeMap;
 
-use anyhow::Result;
 use apimachinery::{
     Value,
     fields::{items, text},
 };
 
-use crate::api::Api;
+use crate::{api::Api, output::note};
 
 /// The name of the API server's Service.
 const API: &str = "kubernetes";
 
 /// Returns the variables for a pod. The API server has the address at which this program reaches it.
-pub(crate) async fn variables(api: &Api, pod: &Value) -> Result<BTreeMap<String, String>> {
+pub(crate) async fn variables(api: &Api, pod: &Value) -> BTreeMap<String, String> {
     let mut all = BTreeMap::new();
     if pod.at(&["spec", "enableServiceLinks"]) != Some(&Value::Bool(false)) {
-        let services = api.get(&api.collection("api/v1", "services")).await?;
+        // Few programs read these, and a developer may not be allowed to list Services.
+        let services = api.get(&api.collection("api/v1", "services")).await.unwrap_or_else(|error| {
+            note(&format!("Warning: the program gets no variables for the namespace's Services: {error:#}"));
+            Value::Null
+        });
         for service in items(&services, &["items"]).iter().filter(|it| text(it, &["metadata", "name"]) != API) {
             let ports: Vec<_> = items(service, &["spec", "ports"]).iter().filter_map(Port::of).collect();
             add(&mut all, text(service, &["metadata", "name"]), text(service, &["spec", "clusterIP"]), &ports);
@@ -31,7 +34,7 @@ pub(crate) async fn variables(api: &Api, pod: &Value) -> Result<BTreeMap<String,
     }
     let (host, number) = api.address();
     add(&mut all, API, host, &[Port { name: "https", protocol: "TCP", number: number.into() }]);
-    Ok(all)
+    all
 }
 
 struct Port<'a> {

@@ -6,8 +6,6 @@ use prometheus::{IntCounter, Registry};
 use server_local::ServerLocal;
 use x509::{Flaws, X509Error};
 
-use crate::service::{ServiceRef, Services};
-
 /// The component that calls the server.
 #[derive(Clone, Copy, Debug)]
 pub enum Asker {
@@ -50,21 +48,16 @@ pub struct ServerCertificates {
 /// The Service that presents the certificates.
 pub(crate) struct ServiceLookup {
     pub(crate) server_name: String,
-    pub(crate) service: ServiceRef,
-    pub(crate) services: Arc<dyn Services>,
+    pub(crate) endpoints: Endpoints,
 }
+
+/// Returns the hosts and ports that calls may dial, or `None` while the Services are not loaded.
+type Endpoints = Box<dyn Fn() -> Option<Vec<(String, u16)>> + Send + Sync>;
 
 impl ServerCertificates {
     /// Creates an instance that has seen no certificates.
     pub fn new(asker: Asker) -> Self {
         ServerCertificates { asker, shown: Arc::default(), host: None, service: None }
-    }
-
-    /// Creates an instance for a Service, whose expiry is reported for its current endpoints.
-    pub fn of_service(asker: Asker, services: Arc<dyn Services>, service: ServiceRef) -> Self {
-        let server_name = service.server_name();
-        let certificates = Self::new(asker).with_expiry(format!("{server_name}:{}", service.port));
-        Self { service: Some(Arc::new(ServiceLookup { server_name, service, services })), ..certificates }
     }
 
     /// Also reports when the certificates expire, in metrics with this `host` label.

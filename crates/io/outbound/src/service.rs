@@ -5,7 +5,11 @@ use std::sync::Arc;
 use apimachinery::Str;
 use futures_util::future::BoxFuture;
 
-use crate::{balancer::Balancer, egress::Egress};
+use crate::{
+    balancer::Balancer,
+    certificates::{Asker, ServerCertificates, ServiceLookup},
+    egress::Egress,
+};
 
 /// A reference to a service and port.
 #[derive(Clone, Debug, PartialEq)]
@@ -41,4 +45,15 @@ pub trait Services: Send + Sync {
 
     /// Returns the hosts and ports that calls may dial, or `None` while the Services are not loaded.
     fn endpoints(&self, service: &ServiceRef) -> Option<Vec<(String, u16)>>;
+}
+
+impl ServerCertificates {
+    /// Creates an instance for a Service, whose expiry is reported for its current endpoints.
+    pub fn of_service(asker: Asker, services: Arc<dyn Services>, service: ServiceRef) -> Self {
+        let server_name = service.server_name();
+        let mut certificates = Self::new(asker).with_expiry(format!("{server_name}:{}", service.port));
+        let endpoints = Box::new(move || services.endpoints(&service));
+        certificates.service = Some(Arc::new(ServiceLookup { server_name, endpoints }));
+        certificates
+    }
 }

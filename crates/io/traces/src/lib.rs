@@ -13,7 +13,8 @@
 //!
 //! use traces::{Losses, Parent, Tracer};
 //!
-//! let (tracer, _exporter) = Tracer::new(1_000_000, Losses::default(), Default::default()); // of a million traces, all are kept
+//! // Of a million traces, all are kept.
+//! let (tracer, _exporter) = Tracer::new(1_000_000, Losses::default(), Default::default());
 //! let request = tracer.request(Parent::None, ("GET", "an audit ID"), SystemTime::now(), |a| a.bool("watch", false));
 //! assert!(request.is_kept());
 //! assert!(!traces::span("no span is current here", |_| {}).is_kept());

@@ -115,6 +115,12 @@ fn fill_and_empty_disks(mount: fn() -> Small) {
         server.run();
         prepare(&server);
         let count = fill(&server, &sizes, "free some space");
+        // A manifest that does not fit must not keep the next start from becoming ready.
+        let manifests = tempfile::tempdir().expect("a directory");
+        let large = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "manifest"},
+            "data": {"a": "x".repeat(1_000_000)}});
+        fs::write(manifests.path().join("large.json"), large.to_string()).expect("written");
+        server.set_arguments(&[&format!("--manifests-dir={}", manifests.path().display())]);
         if has_rival {
             fs::write(disk.path("filler"), vec![1; 16 << 20]).expect_err("the disk is full");
         }

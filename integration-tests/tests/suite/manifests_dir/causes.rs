@@ -66,7 +66,11 @@ fn nothing_is_applied_only_to_be_deleted() {
     write(&server, "early.json", &token("early", ""));
     write(&server, "exported.json", &token("exported", "of-another-cluster"));
     write(&server, "owned.json", &owned(&json!("of-another-cluster")));
+    let owner = json!({"apiVersion": "v1", "kind": "Secret", "name": "of-no-namespace", "uid": "1"});
+    let metadata = json!({"name": "spared", "ownerReferences": [owner]});
+    write(&server, "spared.json", &json!({"apiVersion": "v1", "kind": "Namespace", "metadata": metadata}).to_string());
     server.run();
+    assert_eq!(get(&server, "/api/v1/namespaces/spared")["kind"], "Namespace");
     let named = problems(&server);
     assert!(named.contains("ServiceAccount does not exist") && named.contains("no owner exists"), "{named}");
 

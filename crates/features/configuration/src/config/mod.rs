@@ -42,15 +42,12 @@ pub use custom_resources::CustomResources;
 pub use early_log::collect as collect_warnings;
 pub(crate) use egress::Selections as EgressSelections;
 use flags::Parsed;
-pub use generic_server::{
-    logging::{LogFormat, Logging},
-    options::{Audit, AuditLog, AuditWebhook, Encryption},
-    tracer::Tracing,
-};
 use generic_server::{
+    logging::Logging,
     metrics::MetricsFilter,
-    options::{Findings, values},
+    options::{Audit, Findings, values},
     pages::Flagz,
+    tracer::Tracing,
 };
 pub use identity_providers::IdentityProviders;
 use kube_core::LeadershipTimers;

@@ -4,9 +4,9 @@ use std::{path::PathBuf, time::Duration};
 
 use apimachinery::go_text::quote;
 use flags::Parsed;
-use generic_server::transport::CertificateFiles;
+use generic_server::{options::Encryption, transport::CertificateFiles};
 
-use super::{Encryption, Findings, WatchCache, values};
+use super::{Findings, WatchCache, values};
 
 /// Storage settings.
 #[derive(Clone, Debug)]

@@ -1,7 +1,7 @@
 use std::ffi::OsString;
 
 use authz::config::AuthorizerType;
-use generic_server::pipeline::Anonymous;
+use generic_server::{logging::LogFormat, pipeline::Anonymous};
 use registry::features::FeatureGate;
 
 use super::*;

@@ -5,7 +5,7 @@ use std::{fs, path::PathBuf, sync::Arc};
 use anyhow::{Context as _, Result, bail};
 use apimachinery::codec::text;
 use async_trait::async_trait;
-use ini::{Ini, Properties};
+use ini::Ini;
 use object_store::{CredentialProvider, aws::AwsCredential};
 
 /// Returns an environment variable, unless it is empty.
@@ -48,16 +48,23 @@ fn from_file() -> Result<AwsCredential> {
 }
 
 fn parse(text: &str, profile: &str) -> Result<AwsCredential> {
-    // The parser would join the next line to an indented comment, and to a line that ends with a backslash.
-    let lines: String = text.lines().flat_map(|line| [line.trim(), " \n"]).collect();
-    let file = Ini::load_from_str_noescape(&lines)?;
-    let mut texts = file.iter().flat_map(|(name, pairs)| pairs.iter().flat_map(<[_; 2]>::from).chain(name));
-    if texts.any(|text| text.contains('\n')) {
-        bail!("a line has no =, or a quote or a bracket that is not closed");
+    let (mut pairs, mut is_in_profile) = (Vec::new(), false);
+    // Each line is parsed by itself, so that a mistake hides no other line, and breaks no other profile.
+    for (number, line) in (1..).zip(text.lines().map(str::trim)) {
+        let parsed = Ini::load_from_str_noescape(&format!("{line} "));
+        if line.starts_with('[') && line.contains(']') {
+            is_in_profile = parsed.is_ok_and(|it| it.section(Some(profile)).is_some());
+        } else if is_in_profile {
+            // The parser's message could quote a secret.
+            let Ok(parsed) = parsed else {
+                bail!("line {number} has no =, or a quote or a bracket that is not closed")
+            };
+            let found = parsed.iter().flat_map(|(_, pairs)| pairs.iter());
+            pairs.extend(found.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        }
     }
     let value = |key: &str| {
-        let mut pairs = file.section(Some(profile)).into_iter().flat_map(Properties::iter);
-        let found = pairs.find(|(name, _)| name.eq_ignore_ascii_case(key));
+        let found = pairs.iter().find(|(name, _)| name.eq_ignore_ascii_case(key));
         found.map(|(_, value)| value.to_owned()).with_context(|| format!("[{profile}] has no {key}"))
     };
     checked(value("aws_access_key_id")?, value("aws_secret_access_key")?, value("aws_session_token").ok())
@@ -101,7 +108,9 @@ mod tests {
     fn no_line_hides_the_next() {
         for line in ["a note", "region = \"x", "[b"] {
             let text = with_names(&format!("[a]\nID=k\nSECRET=s\n{line}\nTOKEN=\"t\"\n[c]\n"));
-            assert!(parse(&text, "a").is_err(), "{line}");
+            assert!(parse(&text, "a").expect_err(line).to_string().starts_with("line 4 "), "{line}");
+            let text = with_names(&format!("[b]\n{line}\n[a]\nID=k\nSECRET=s\n[team[1]]\n{line}\nTOKEN=t\n"));
+            assert_eq!(parse(&text, "a").expect(line).token, None);
         }
     }
 

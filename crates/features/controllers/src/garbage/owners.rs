@@ -144,8 +144,7 @@ impl Owners {
             return Err(Unresolved::Redefined);
         }
         let owner = (place.namespace.as_str(), reference.name.as_str());
-        let is_deleted =
-            self.definitions.is_deleted_with_kind_after((group, &reference.kind), owner, dependent.created());
+        let is_deleted = self.definitions.is_deleted_with_kind((group, &reference.kind), owner, dependent.created());
         if !is_deleted.await.map_err(Unresolved::Failed)? {
             return Err(Unresolved::NoKind);
         }

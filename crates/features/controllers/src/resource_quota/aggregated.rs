@@ -62,6 +62,8 @@ pub(super) struct Aggregated {
     listed: Vec<(GroupResource, usize, Value)>,
     pending: Vec<GroupResource>,
     unknown: Vec<GroupResource>,
+    /// Whether it limits a resource that this server does not store. Its APIService may be yet to come.
+    pub(super) has_other_kinds: bool,
 }
 
 impl Lists {
@@ -78,8 +80,11 @@ impl Lists {
     pub(super) async fn count(&self, kinds: &List, key: &Key, quota: &Value) -> Result<Aggregated, Status> {
         let hard = quota.at(&["spec", "hard"]).and_then(Value::as_object);
         let mut names = Recount::counted_by_name(hard.into_iter().flat_map(Map::keys).map(Str::as_str));
-        names.retain(|name| kinds.resource(name.as_ref()).is_none() && may_be_aggregated(kinds, &name.group));
-        let mut aggregated = Aggregated { listed: Vec::new(), pending: Vec::new(), unknown: Vec::new() };
+        names.retain(|name| kinds.resource(name.as_ref()).is_none());
+        let has_other_kinds = !names.is_empty();
+        names.retain(|name| may_be_aggregated(kinds, &name.group));
+        let mut aggregated =
+            Aggregated { listed: Vec::new(), pending: Vec::new(), unknown: Vec::new(), has_other_kinds };
         let mut earlier = self.slow.lock().remove(key).unwrap_or_default();
         if names.is_empty() {
             return Ok(aggregated);
@@ -145,10 +150,6 @@ impl SlowList {
 }
 
 impl Aggregated {
-    pub(super) fn is_empty(&self) -> bool {
-        self.listed.is_empty() && self.pending.is_empty() && self.unknown.is_empty()
-    }
-
     pub(super) fn add_to(&self, recount: &mut Recount) {
         for (name, count, _) in &self.listed {
             (0..*count).for_each(|_| recount.add(&name.group, &name.resource, &Value::Null));

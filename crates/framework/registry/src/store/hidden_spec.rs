@@ -3,10 +3,15 @@
 //! Differs: upstream erases that part, even in a write of a label or of the status. A changed spec gets nothing back,
 //! since nobody has validated the two parts together.
 
-use apimachinery::{Value, schema};
+use std::sync::Arc;
+
+use apimachinery::{Map, Value, meta::Status, schema};
 
 use super::{Change, Registry, Write, field_manager};
-use crate::resource::Converter;
+use crate::{
+    admission::{PartialVersions, WholeObjects},
+    resource::Converter,
+};
 
 impl Registry {
     /// Returns `new` with the whole spec of `stored`, or `None` if it is to be stored as it is. `old` is `stored` in the
@@ -38,7 +43,9 @@ impl Registry {
         let spec = if change.tracks_fields() {
             field_manager::spec_without_withdrawn(write, self, stored, (new, old))?
         } else {
-            stored.get("spec")?.clone()
+            let mut spec = stored.get("spec")?.clone();
+            remove_nulls(&mut spec, change.merge_patch().and_then(|patch| patch.get("spec")));
+            spec
         };
         let mut whole = new.clone();
         whole.set(&["spec"], spec);
@@ -48,6 +55,44 @@ impl Registry {
             whole.set(&["spec"], defaulted.get("spec")?.clone());
         }
         Some(whole)
+    }
+}
+
+/// Removes what a merge patch sets to null, as `kubectl apply` does for a field that has left its manifest.
+fn remove_nulls(value: &mut Value, patch: Option<&Value>) {
+    for (name, below) in patch.and_then(Value::as_object).into_iter().flat_map(Map::iter) {
+        if below.is_null() {
+            value.remove_at(&[name]);
+        } else if let Some(mut member) = value.get(name).cloned() {
+            remove_nulls(&mut member, Some(below));
+            value.set(&[name], member);
+        }
+    }
+}
+
+/// Returns what shows the whole spec to the policies and webhooks of other versions. `whole` is `shown` with that spec.
+pub(super) fn for_admission(shown: &Value, whole: &Value, stored: &Value) -> Result<Arc<WholeObjects>, Status> {
+    let objects = WholeObjects::new(Arc::new(SamePaths), Some(stored));
+    objects.replace(shown, whole.clone())?;
+    Ok(Arc::new(objects))
+}
+
+/// The versions of a CRD without a conversion webhook.
+struct SamePaths;
+
+impl PartialVersions for SamePaths {
+    fn view(&self, object: &Value, api_version: &str) -> Result<Value, Status> {
+        let mut object = object.clone();
+        object.set(&["apiVersion"], api_version);
+        Ok(object)
+    }
+
+    fn merge(&self, object: &Value, base: Option<&Value>) -> Result<Value, Status> {
+        let mut object = object.clone();
+        if let Some(spec) = base.and_then(|base| base.get("spec")) {
+            object.set(&["spec"], spec.clone());
+        }
+        Ok(object)
     }
 }
 

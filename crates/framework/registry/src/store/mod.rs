@@ -38,7 +38,10 @@ use std::{ops::Deref, sync::Arc};
 use apimachinery::{
     Value,
     codec::json,
-    meta::status::{Quotes, Status},
+    meta::{
+        Cause,
+        status::{Quotes, Status},
+    },
 };
 use audit::Recorder;
 use auth::User;
@@ -75,6 +78,8 @@ const ETCD_TOO_LARGE: &str = "etcdserver: request is too large";
 const GRPC_LIMIT: usize = 2 << 20;
 const GRPC_TOO_LARGE: &str = "rpc error: code = ResourceExhausted desc = trying to send message larger than max";
 const ETCD_NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";
+/// The reason of the cause in the 503 of a full store.
+pub const STORE_FULL: &str = "StoreFull";
 
 /// Write access to one stored resource: its [lister](Lister), admission, and validation that needs more than the object
 /// itself. It is lightweight, and several registries may share one lister.
@@ -235,7 +240,10 @@ impl Lister {
                 format_args!("the storage did not confirm the {verb} of {} {name:?}: {why}", self.group_resource()),
                 0,
             ),
-            StoreError::NoSpace(_) | StoreError::Unavailable(_) | StoreError::Closed | StoreError::Locked(_) => {
+            StoreError::NoSpace(_) => {
+                Status::service_unavailable(error.to_string()).with_cause(Cause::new(STORE_FULL, ""))
+            }
+            StoreError::Unavailable(_) | StoreError::Closed | StoreError::Locked(_) => {
                 Status::service_unavailable(error.to_string())
             }
             StoreError::Compacted { .. }

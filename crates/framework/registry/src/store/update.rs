@@ -21,6 +21,7 @@ use super::{
     backend::{Put, Subject},
     consult::Turn,
     guaranteed_update::{Attempt, Current, GuaranteedUpdate, State, is_too_large},
+    hidden_spec,
     lossy::LossyVersion,
     metadata,
     reserve::HeldReservation,
@@ -58,6 +59,11 @@ pub trait Change: Send + Sync {
     /// Returns what decoding has dropped from the last result of [`Change::apply`].
     fn notation(&self) -> Notation {
         Notation::default()
+    }
+
+    /// Returns the change's document, if it is a JSON merge patch.
+    fn merge_patch(&self) -> Option<&Value> {
+        None
     }
 
     /// Returns the Scale from which [`Change::apply`] has made its last result, for a write through that subresource.
@@ -269,6 +275,10 @@ impl Registry {
             to_store = step.complete(write, &to_store, Some(previous), mutated).await?;
             whole = self.show_completed(&mut new, &to_store, Some(&current.value))?;
         }
+        let with_hidden = self.with_hidden_spec(write, change, (&to_store, old), &current.value);
+        if let Some(with_hidden) = &with_hidden {
+            whole = Some(hidden_spec::for_admission(&new, with_hidden, &current.value)?);
+        }
         let attributes = write.attributes(Operation::Update, name, Some(old)).with_whole_objects(whole);
         attributes.note_requested_version(change.requested_version());
         self.admission.validate(&attributes, &new, write.warnings).await?;
@@ -279,7 +289,7 @@ impl Registry {
             .map_err(|error| write.audit.client_error(error))?;
         // What deletes a custom resource is never stored, so the client gets it back with all of its version's fields.
         let unconverted = (metadata::is_deleting(old) && write.row.is_of_crd()).then(|| to_store.clone());
-        if let Some(whole) = self.with_hidden_spec(write, change, (&to_store, old), &current.value)
+        if let Some(whole) = with_hidden
             && !self.lacks_only_defaults(write, subject, (&to_store, old), current).await?
         {
             to_store = whole;

@@ -208,7 +208,7 @@ impl State {
             self.addresses.lock().retain(|_, it| !it.is_failing || it.answered_at.elapsed() < 2 * INTERVAL);
             return;
         };
-        let Some(endpoints) = lookup.services.endpoints(&lookup.service) else { return };
+        let Some(endpoints) = (lookup.endpoints)() else { return };
         let current: Vec<Uri> = endpoints.iter().filter_map(|(host, port)| origin(host, *port)).collect();
         let mut addresses = self.addresses.lock();
         addresses.retain(|uri, _| current.contains(uri));

@@ -235,7 +235,7 @@ impl Cache {
             }
         }
         let compresses = scan.memory.bytes() >= compression::LARGE && self.shared.decode.may_compress();
-        let entries = decode(&self.shared, unknown, compresses).await;
+        let entries = decode(&self.shared, None, unknown, compresses).await;
         let failed = |error| CacheError::Store(Error::Unavailable(format!("the decoding task failed: {error}")));
         scan.decoded.clear();
         for entry in entries.map_err(failed)?.into_iter().flatten() {

@@ -196,6 +196,7 @@ async fn read_pages(store: &dyn Store, shared: &Arc<Shared>) -> Result<Snapshot,
         Some(bytes) => store.range_within(page(None, shared.options.page, None), bytes).await?,
         None => store.range(page(None, shared.options.page, None)).await?,
     };
+    let mut previous = None;
     let max_bytes = local_bytes.unwrap_or(8 * PAGE_BYTES);
     let (at, most) = (found.revision, keys_per_page(store, shared.options.page, found.items.len() + found.remaining));
     loop {
@@ -211,7 +212,8 @@ async fn read_pages(store: &dyn Store, shared: &Arc<Shared>) -> Result<Snapshot,
             // A large cache must not be in memory uncompressed, even once.
             let bytes = tree.bytes() + read;
             let compresses = bytes >= compression::LARGE && shared.decode.may_compress();
-            let entries = decode(shared, found.items, compresses).await?;
+            let entries = decode(shared, previous.take(), found.items, compresses).await?;
+            previous = entries.iter().flatten().next_back().cloned();
             let loading = spawn_blocking(move || {
                 for entry in entries.into_iter().flatten() {
                     tree.load(entry);
@@ -248,9 +250,11 @@ fn keys_per_page(store: &dyn Store, usual: usize, all: usize) -> usize {
     }
 }
 
-/// Decodes a page in order, on several threads if it is large.
+/// Decodes a page in order, on several threads if it is large. Its first objects are compressed against `previous`, the
+/// entry before it, or else a start with small pages would need more memory than the server had before.
 pub(super) async fn decode(
     shared: &Arc<Shared>,
+    previous: Option<CacheEntry>,
     page: Vec<KeyValue>,
     compresses: bool,
 ) -> Result<Vec<Vec<CacheEntry>>, JoinError> {
@@ -258,15 +262,16 @@ pub(super) async fn decode(
     let mut parts = Vec::new();
     while page.len() > 0 {
         let (shared, part) = (shared.clone(), page.by_ref().take(share).collect::<Vec<_>>());
+        let mut entries = Vec::from_iter(previous.clone());
         parts.push(spawn_blocking(move || {
-            let mut entries = Vec::with_capacity(part.len());
+            let borrowed = entries.len();
             for entry in part.into_iter().map(|kv| shared.entry_of(kv)) {
                 if let Some(object) = entry.object().filter(|_| compresses) {
                     compression::compress_after(&entries, object);
                 }
                 entries.push(entry);
             }
-            entries
+            entries.split_off(borrowed)
         }));
     }
     futures_util::future::try_join_all(parts).await

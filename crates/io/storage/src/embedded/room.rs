@@ -28,13 +28,21 @@ pub(crate) struct Room {
     /// The free pages that the file system could not take back.
     pub(crate) untrimmable: AtomicU64,
     pub(crate) memory: Sampler,
+    /// The revision up to which a continuous backup has read the log, or 0 without one.
+    pub(crate) shipped: AtomicU64,
 }
 
 impl Room {
     pub(crate) fn new(dir: &Path) -> Room {
         // An earlier run may have left any number of free pages.
         let loose = AtomicU64::new(RESERVE);
-        Room { reserved: AtomicU64::new(0), loose, untrimmable: AtomicU64::new(0), memory: Sampler::new(dir) }
+        Room {
+            reserved: AtomicU64::new(0),
+            loose,
+            untrimmable: AtomicU64::new(0),
+            memory: Sampler::new(dir),
+            shipped: AtomicU64::new(0),
+        }
     }
 
     /// Records a commit, with the bytes that it may have taken and freed.

@@ -1,5 +1,7 @@
 //! Log shipping: reads the revision log for a copy elsewhere. [`roll_forward`](super::roll_forward) applies it.
 
+use std::sync::atomic::Ordering::Relaxed;
+
 use super::{Embedded, read::Values, times::Records};
 use crate::{Error, Revision};
 
@@ -48,6 +50,7 @@ impl Embedded {
                     value: value.as_deref(),
                 })
             })?;
+            shared.room.shipped.store(after, Relaxed);
             outcome
         })
     }

@@ -309,6 +309,21 @@ async fn a_full_disk_keeps_requested_history_from_creates() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "mounts a file system; `make test-extended` runs it in a user namespace"]
+async fn a_full_disk_keeps_the_log_until_it_is_shipped() {
+    let disk = Disk::tmpfs(40 * MIB);
+    let mut checked = Checked::open(&disk.path("store"), EmbeddedOptions::default());
+    let ship = |checked: &Checked, after| checked.store.read_log(after, &mut |_| true).unwrap();
+    ship(&checked, 1);
+    while checked.create(&[500_000]).await {}
+    checked.delete(&Vec::from_iter(0..20), false).await;
+    assert!(!checked.create(&[500_000]).await);
+    ship(&checked, 1);
+    assert!(checked.create(&[500_000]).await);
+    checked.store.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "mounts a file system; `make test-extended` runs it in a user namespace"]
 async fn a_full_disk_is_not_one_without_a_size() {
     let disk = Disk::tmpfs(0);
     let mut checked = Checked::open(&disk.path("store"), EmbeddedOptions::default());

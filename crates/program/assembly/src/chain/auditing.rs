@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, Result};
 use audit::{Auditor, Metrics};
-use configuration::{config::AuditLog, files};
-use generic_server::server::auditing;
+use configuration::files;
+use generic_server::{options::AuditLog, server::auditing};
 use outbound::egress::Network;
 
 use super::{assembly::Assembly, environment::writable_with_space};

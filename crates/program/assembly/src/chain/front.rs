@@ -136,7 +136,7 @@ fn tracing(
     egress: &Egress,
     metrics: &prometheus::Registry,
 ) -> Result<Option<(Tracer, Exporting)>> {
-    let start = |tracing: &configuration::config::Tracing| {
+    let start = |tracing: &generic_server::tracer::Tracing| {
         tracing.start("apiserver", server, egress.to(Network::ControlPlane), metrics)
     };
     Ok(config.tracing.as_ref().map(start).transpose()?)

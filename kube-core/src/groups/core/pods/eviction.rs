@@ -15,6 +15,7 @@ use apimachinery::{
 use async_trait::async_trait;
 use generic_server::{audit::Recorder, endpoint::Endpoint, request::Request, response::Response};
 use registry::{Preconditions, Registry, RegistrySettings, features::Features, options::DeleteOptions};
+use storage::growth::Purpose;
 use supervisor::WeakMap;
 use tokio::sync::Mutex;
 
@@ -43,7 +44,8 @@ impl Endpoint for Eviction {
     async fn serve(&self, request: Request) -> Result<Response, Status> {
         let mut posted =
             CreateOnlyRequest::read(request, &self.pods.row, GvkRef::new("policy", "v1", "Eviction")).await?;
-        let evicted = self.evict_posted(&mut posted).await;
+        // The marks on the pod and its budget are a part of its deletion, which a full store must take.
+        let evicted = Purpose::Deletion.of(self.evict_posted(&mut posted)).await;
         Ok(posted.answer(evicted.map(|()| done())))
     }
 }

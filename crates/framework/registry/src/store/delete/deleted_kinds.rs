@@ -58,7 +58,7 @@ impl Lister {
     /// Returns whether an owner's CRD was deleted after the time and the revision at which a dependent was `created`, and
     /// the store has nothing in the owner's place. `namespace` is that of the dependent.
     #[boxed::future]
-    pub async fn is_deleted_with_kind_after(
+    pub async fn is_deleted_with_kind(
         &self,
         (group, kind): (&str, &str),
         (namespace, name): (&str, &str),

@@ -116,6 +116,20 @@ async fn aged_objects_share_base() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn start_compresses_across_pages() {
+    let store = Memory::new();
+    fill(&store, 2 * MANY, in_one_namespace).await;
+    let options = CacheOptions { page: 2, ..CacheOptions::default() };
+    let cache = Cache::start(store.clone(), PREFIX.into(), Arc::new(Verbatim { may_compress: true }), options);
+    while !cache.is_live() {
+        tokio::task::yield_now().await;
+    }
+    // Those that were read before the cache was large are still whole.
+    let (whole, bases) = counts(&cache);
+    assert!(whole <= MANY && bases == 1, "{whole} whole objects, and {bases} bases");
+}
+
+#[tokio::test(start_paused = true)]
 async fn large_reader_hurries_compression() {
     let store = Memory::new();
     let cache = start(&store, true).await;

@@ -115,8 +115,9 @@ impl Writer {
         // Reclaiming needs room itself, so essential writes do not put it off until they would be refused.
         let wanted = Need { demand: need.demand.max(Demand::Small), ..need };
         if let Some(shortage) = self.shared.shortage(wanted) {
+            let is_urgent = need.demand == Demand::Essential && self.shared.shortage(need).is_some();
             // A failure is reported through the store's health, and leaves the shortage.
-            let _ = self.reclaim(wanted, shortage, begun);
+            let _ = self.reclaim(wanted, shortage, begun, is_urgent);
             if let Some(shortage) = self.shared.shortage(need) {
                 return Err(self.shared.refusal(shortage));
             }
@@ -126,12 +127,12 @@ impl Writer {
     }
 
     /// Frees space until there is enough, by the least costly means that is left.
-    fn reclaim(&mut self, need: Need, shortage: Shortage, begun: Instant) -> Result<(), Error> {
+    fn reclaim(&mut self, need: Need, shortage: Shortage, begun: Instant, is_urgent: bool) -> Result<(), Error> {
         let is_in_files = matches!(shortage, Shortage::Disk) || self.shared.room.memory.has_files_in_memory;
         if !is_in_files {
             // The checkpoints free the memory soon.
             if self.may_compact_early(need.demand, shortage, is_in_files) {
-                self.compact_early();
+                self.compact_early(is_urgent);
             }
             return Ok(());
         }
@@ -146,7 +147,7 @@ impl Writer {
                 self.shared.room.memory.forget();
             } else if self.shared.index().has_garbage() {
                 self.wait_for_checkpoint()?;
-            } else if self.may_compact_early(need.demand, shortage, is_in_files) && self.compact_early() {
+            } else if self.may_compact_early(need.demand, shortage, is_in_files) && self.compact_early(is_urgent) {
                 // Only what is in the database can be dropped from it.
                 self.checkpoint_all()?;
             } else if !self.repack_next()? {
@@ -184,19 +185,22 @@ impl Writer {
                 && !index.has_garbage()
     }
 
-    /// Compacts the older half of the revisions. Returns whether there were any.
-    fn compact_early(&mut self) -> bool {
+    /// Compacts the older half of the revisions. Returns whether there were any. Unless it `is_urgent`, it spares what a
+    /// continuous backup has yet to read, since that would need a new base, for which a full disk has no room.
+    fn compact_early(&mut self, is_urgent: bool) -> bool {
         let (oldest, newest) = {
             let index = self.shared.index();
             (index.oldest, index.revision)
         };
-        if oldest >= newest {
+        let shipped = Some(self.shared.room.shipped.load(Relaxed)).filter(|at| !is_urgent && *at >= oldest.max(1));
+        let target = (oldest + newest.saturating_sub(oldest).div_ceil(2)).min(shipped.unwrap_or(newest));
+        if target <= oldest {
             return false;
         }
         if is_due(&mut self.reclaiming.compacted_at) {
             tracing::warn!("the store is short of room, and compacts its history early; delete objects or add room");
         }
-        self.compact(oldest + (newest - oldest).div_ceil(2)).is_ok()
+        self.compact(target).is_ok()
     }
 
     /// Repacks the next records. Returns whether there were any, and room to do it.

@@ -39,7 +39,7 @@ impl Updater<'_> {
         }
         let is_all_owned = self.unowned(live, managers).is_empty();
         for entry in managers.0.iter_mut().filter(|entry| self.is_removed(&entry.version)) {
-            if is_all_owned || self.undeclared(&entry.set).is_empty() {
+            if is_all_owned || self.absent(live, &entry.set).is_empty() {
                 (entry.set, entry.version) = (declared_fields(&entry.set, self.ty()), self.version.into());
             }
         }
@@ -51,7 +51,7 @@ impl Updater<'_> {
     pub(super) fn check_renamed(&self, live: &Value, managers: &Managers, applier: &Entry) -> Result<(), Failure> {
         let last = managers.0.iter().find(|entry| entry.same_manager(applier));
         let Some(last) = last.filter(|last| self.is_removed(&last.version)) else { return Ok(()) };
-        let lost = |entry: &Entry| size(&self.reset.filter(&self.undeclared(&entry.set)).0);
+        let lost = |entry: &Entry| size(&self.reset.filter(&self.absent(live, &entry.set)).0);
         let unowned = self.reset.filter(&self.unowned(live, managers));
         let (applied, omitted) = (unowned.intersection(&applier.set), unowned.difference(&applier.set));
         if omitted.is_empty() || lost(last) == 0 {
@@ -64,8 +64,9 @@ impl Updater<'_> {
         Err(Failure::Renamed { version: last.version.clone(), fields: omitted })
     }
 
-    fn undeclared(&self, set: &FieldSet) -> FieldSet {
-        set.difference(&declared_fields(set, self.ty()))
+    /// Returns the fields of a set that the object lacks. The schema may still declare them, as deprecated ones.
+    fn absent(&self, live: &Value, set: &FieldSet) -> FieldSet {
+        FieldSet(Map::from_entries(without_present(&set.0, &field_set(live, self.ty()).0)))
     }
 
     /// Returns the values outside the metadata that have no owner, and are not defaults.
@@ -87,6 +88,19 @@ fn below_leaves(set: &Map, fields: &Map) -> Vec<(Str, Value)> {
     let of_child = |(key, below): (&Str, &Map)| {
         let fields = fields.get(key)?.as_object()?;
         let found = if has_children(below) { node(false, below_leaves(below, fields))? } else { fields.clone().into() };
+        Some((key.clone(), found))
+    };
+    children(set).filter_map(of_child).collect()
+}
+
+/// Returns the part of a set that is neither in `present`, nor below one of its leaves.
+fn without_present(set: &Map, present: &Map) -> Vec<(Str, Value)> {
+    let of_child = |(key, below): (&Str, &Map)| {
+        let found = match present.get(key).and_then(Value::as_object) {
+            None => below.clone().into(),
+            Some(present) if has_children(present) => node(false, without_present(below, present))?,
+            Some(_) => return None,
+        };
         Some((key.clone(), found))
     };
     children(set).filter_map(of_child).collect()
