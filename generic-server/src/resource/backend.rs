@@ -42,11 +42,11 @@ use super::{
 ///
 /// impl Ballots {
 ///     async fn get(self: Arc<Self>, request: RequestContext) -> Result<Option<Vote>, Status> {
-///         Ok(self.0.lock().get(request.key().1).cloned())
+///         Ok(self.0.lock().unwrap().get(request.key().1).cloned())
 ///     }
 ///
 ///     async fn create(self: Arc<Self>, request: RequestContext, vote: Vote) -> Result<Vote, Status> {
-///         let mut votes = self.0.lock();
+///         let mut votes = self.0.lock().unwrap();
 ///         if votes.contains_key(&vote.metadata.name) {
 ///             return Err(request.conflict());
 ///         }

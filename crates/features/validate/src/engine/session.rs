@@ -268,7 +268,9 @@ impl<'a> Session<'a> {
             Unserved::WithoutDefinition(_) if self.options.ignores_missing_schemas => {
                 let note = Found::from(unserved::without_definition(kind));
                 if !has_error(&findings) {
-                    let gaps = findings.iter().filter(|finding| matches!(finding.rule, Rule::Kind | Rule::Render));
+                    let gaps = findings
+                        .iter()
+                        .filter(|finding| matches!(finding.rule, Rule::Kind | Rule::Render | Rule::Syntax));
                     self.skip(&document, gaps.cloned().chain([note]).collect());
                     return Ok(());
                 }

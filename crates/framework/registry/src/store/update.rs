@@ -4,16 +4,17 @@ use std::pin::pin;
 
 use apimachinery::{
     Value,
+    fields::items,
     meta::{Meta, field_error::FieldError, gvk::GroupKind, status::Status, validation},
     patch::apply::Compared,
     request::Verb,
-    schema,
-    schema::{Notation, NotationReader},
+    schema::{self, Notation, NotationReader},
     value::Path,
 };
 use async_trait::async_trait;
 use audit::{Layer, Party};
 use bytes::Bytes;
+use storage::growth::Purpose;
 use traces::Span;
 
 use super::{
@@ -317,7 +318,10 @@ impl Registry {
         held.writing();
         traces::event("Transaction prepared", |_| {});
         let put = Put { ttl: self.ttl(), ..Put::replacing(current.revision, stored.clone()) };
-        let answer = write.audit.timed(Layer::Storage, self.backend.put(self, subject, put)).await;
+        let finalizers = |object: &Value| items(object, &["metadata", "finalizers"]).len();
+        let is_released = metadata::is_deleting(&current.value) && finalizers(&new) < finalizers(&current.value);
+        let purpose = if is_released { Purpose::Deletion } else { Purpose::current() };
+        let answer = write.audit.timed(Layer::Storage, purpose.of(self.backend.put(self, subject, put))).await;
         held.answered(&answer);
         answer?.try_map(|committed| {
             traces::event("Txn call completed", |_| {});

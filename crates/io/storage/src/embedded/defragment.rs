@@ -20,7 +20,7 @@ use super::{
     trouble::Part,
     writer::Writer,
 };
-use crate::{Error, Revision, growth::Demand};
+use crate::{Error, Revision};
 
 /// Records copied in one transaction.
 const CHUNK: usize = 1000;
@@ -185,7 +185,7 @@ impl Writer {
             }
             return;
         }
-        let copy = Need { demand: Demand::Growth, disk: 0, memory: 2 * stored };
+        let copy = Need::growth(0, 2 * stored);
         if self.shared.room.memory.has_files_in_memory && self.shared.shortage(copy).is_some() {
             return;
         }

@@ -16,7 +16,7 @@ use super::{
 use crate::{
     Error, Expect, StoreMemory,
     growth::{Demand, Purpose},
-    limits::MAX_VALUE,
+    limits::{HEADROOM, MAX_VALUE},
 };
 
 /// What the store knows of its room. Sizes are in bytes.
@@ -60,12 +60,20 @@ pub(crate) struct Need {
     pub(crate) demand: Demand,
     pub(crate) disk: u64,
     pub(crate) memory: u64,
+    /// Whether a client replaces a large object. The cache may hold the old one compressed, so a value of the same size
+    /// can take far more memory.
+    pub(crate) may_expand: bool,
 }
 
 impl Need {
+    /// Returns the need of new objects.
+    pub(crate) fn growth(disk: u64, memory: u64) -> Need {
+        Need { demand: Demand::Growth, disk, memory, may_expand: false }
+    }
+
     /// Returns the most that writes may need, without looking up their keys.
     pub(crate) fn at_most(writes: &[Write]) -> Need {
-        let mut need = Need { demand: Demand::Growth, disk: 0, memory: 0 };
+        let mut need = Need::growth(0, 0);
         for write in writes {
             each_record(write, |record| {
                 need.disk += disk_space::footprint(record);
@@ -85,7 +93,12 @@ impl Need {
             // Its conflict is the better answer.
             return tally.need(Demand::Essential);
         }
-        tally.need(Demand::of(index.size(&write.key), tally.largest, *purpose))
+        let need = tally.need(Demand::of(index.size(&write.key), tally.largest, *purpose));
+        let is_large = tally.largest > (HEADROOM as u64).max(tally.before.bytes / 2);
+        if is_large && *purpose == Purpose::Request {
+            return Need { memory: memory_bound::estimate(tally.after), may_expand: true, ..need };
+        }
+        need
     }
 
     /// Returns what a batch needs that is written whole or not at all.
@@ -115,7 +128,7 @@ impl Tally {
 
     fn need(&self, demand: Demand) -> Need {
         let memory = memory_bound::estimate(self.after).saturating_sub(memory_bound::estimate(self.before));
-        Need { demand, disk: self.disk, memory }
+        Need { demand, disk: self.disk, memory, may_expand: false }
     }
 
     fn of_group(&self) -> Need {
@@ -158,7 +171,7 @@ impl Shared {
         if disk_space::available(self) < need.disk + disk_space::floor(need.demand) {
             return Some(Shortage::Disk);
         }
-        if need.demand == Demand::Essential {
+        if need.demand == Demand::Essential && !need.may_expand {
             return None;
         }
         self.memory().filter(|sample| !sample.takes(need.demand, need.memory)).map(Shortage::Memory)
@@ -191,7 +204,7 @@ impl Shared {
         }
         let disk = (MAX_VALUE as u64).next_power_of_two();
         // Its request takes memory too.
-        let shortage = self.shortage(Need { demand: Demand::Growth, disk, memory: 8 * MAX_VALUE as u64 })?;
+        let shortage = self.shortage(Need::growth(disk, 8 * MAX_VALUE as u64))?;
         // The next write would free the history, which a full store keeps below this size.
         let would_free = self.options.history.is_zero()
             && !self.options.compaction_interval.is_zero()

@@ -386,6 +386,20 @@ async fn shared_process_answers_only_for_its_objects() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn rewrites_of_large_objects_need_memory() {
+    let folder = scratch::folder();
+    let mut checked = Checked::open(folder.path(), EmbeddedOptions::default());
+    assert!(checked.create(&[100, 100_000]).await);
+    checked.store.close().await;
+    let exhausted = || Some(ProcessMemory { limit: 96 * MIB, resident: 90 * MIB, heap: Some(90 * MIB) });
+    checked.store = Embedded::open(folder.path(), within(exhausted)).unwrap();
+    assert!(matches!(checked.grow(1, 0).await, Err(Error::NoSpace(_))));
+    checked.grow(0, 0).await.unwrap();
+    Purpose::Deletion.of(checked.grow(1, 0)).await.unwrap();
+    checked.store.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn objects_count_before_their_cache_loads() {
     let folder = scratch::folder();
     let mut checked = Checked::open(folder.path(), EmbeddedOptions::default());

@@ -115,7 +115,8 @@ impl Writer {
         // Reclaiming needs room itself, so essential writes do not put it off until they would be refused.
         let wanted = Need { demand: need.demand.max(Demand::Small), ..need };
         if let Some(shortage) = self.shared.shortage(wanted) {
-            let is_urgent = need.demand == Demand::Essential && self.shared.shortage(need).is_some();
+            let is_urgent =
+                need.demand == Demand::Essential && self.shared.shortage(Need { may_expand: false, ..need }).is_some();
             // A failure is reported through the store's health, and leaves the shortage.
             let _ = self.reclaim(wanted, shortage, begun, is_urgent);
             if let Some(shortage) = self.shared.shortage(need) {
