@@ -25,6 +25,7 @@ mod refuse;
 mod streams;
 #[path = "../../generic-server/src/transport/target.rs"]
 mod target;
+#[allow(unused_imports, reason = "the server uses its re-exports")]
 #[path = "../../generic-server/src/unauthenticated/mod.rs"]
 mod unauthenticated;
 #[path = "../../generic-server/src/transport/usage.rs"]

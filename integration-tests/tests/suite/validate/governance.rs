@@ -160,7 +160,8 @@ fn the_users_roles_must_allow_it_all() {
 
 #[test]
 fn skipped_document_keeps_its_syntax_warnings() {
-    let manifest = "{apiVersion: example.com/v1, kind: Widget, metadata: {name: a}, s: [b?c]} # warning: kubectl cannot";
+    let manifest =
+        "{apiVersion: example.com/v1, kind: Widget, metadata: {name: a}, s: [b?c]} # warning: kubectl cannot";
     let report = check(manifest, &["--ignore-missing-schemas"]);
     assert_eq!(report["notFullyChecked"], 1, "{report}");
 }
