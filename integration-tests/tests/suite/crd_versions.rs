@@ -283,6 +283,9 @@ fn merge_patch_removes_the_hidden_fields_that_it_names() {
     create(&server, "v2", "a", json!({"size": "1", "note": "n", "backup": {"to": "s3", "at": "noon"}}));
     patch(&server, "v1", "a", &json!({"spec": {"note": null, "backup": {"at": null, "to": "unchecked"}}}));
     assert_eq!(stored(&server, "a")["spec"], json!({"size": "1", "backup": {"to": "s3"}}));
+    let of_status = json!({"spec": {"size": null, "backup": null}, "status": {"seen": 1}});
+    assert_eq!(server.request("PATCH", &path("v1", "a/status"), Some(&of_status)).status, 200);
+    assert_eq!(stored(&server, "a")["spec"], json!({"size": "1", "backup": {"to": "s3"}}));
 }
 
 #[test]

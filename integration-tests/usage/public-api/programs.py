@@ -31,6 +31,14 @@ struct FooSpec {}
 
 async fn serve_webhooks(_: SocketAddr, _: String, _: String) {}
 """
+# The manual's backend is the sample's, with a function of its own for a create.
+CREATE = """
+impl Database {
+    async fn create(self: Arc<Self>, request: RequestContext, note: Note) -> Result<Note, Status> {
+        self.put(request, note, 0).await
+    }
+}
+"""
 ARGUMENTS = "control_plane: ControlPlane, user: &str, timeout: Duration"
 
 
@@ -72,7 +80,7 @@ def completed(code: str, files: dict[str, str]) -> str:
     if "Lamp" in code:
         around, arguments = files[f"{SAMPLES}/lamps.rs"], ""
     elif "Database" in code:
-        around, arguments = files[f"{SAMPLES}/notes.rs"], "database: Database"
+        around, arguments = files[f"{SAMPLES}/notes.rs"] + CREATE, "database: Database"
     return f"{around}\nasync fn fragment({arguments}) -> anyhow::Result<()> {{\n{code}Ok(()) }}\n"
 
 
@@ -89,6 +97,8 @@ def main() -> int:
     externs = [f"--extern={name}={built[name]}" for name in f"{DEPENDENCIES} {OF_SAMPLES}".split()]
     directory = f"-Ldependency={Path(built['tokio']).parent}"
     environment = {**os.environ, "CARGO_BIN_EXE_operator": "operator"}
+    # Make's pipe for jobs is not passed on.
+    environment.pop("MAKEFLAGS", None)
     failed = []
     with TemporaryDirectory() as out:
         rustc = ["rustc", "--edition=2024", "--emit=metadata", "-Awarnings", f"--out-dir={out}", directory, *externs]

@@ -8,7 +8,7 @@ pub enum Purpose {
     /// A client has asked for it.
     #[default]
     Request,
-    /// It marks an object for deletion, or removes a finalizer from one that is marked.
+    /// It marks an object for deletion, or removes a finalizer or an owner.
     Deletion,
     /// The server needs it to start, to stay ready or to finish a deletion.
     Server,

@@ -160,8 +160,11 @@ fn the_users_roles_must_allow_it_all() {
 
 #[test]
 fn skipped_document_keeps_its_syntax_warnings() {
-    let manifest =
-        "{apiVersion: example.com/v1, kind: Widget, metadata: {name: a}, s: [b?c]} # warning: kubectl cannot";
-    let report = check(manifest, &["--ignore-missing-schemas"]);
-    assert_eq!(report["notFullyChecked"], 1, "{report}");
+    let manifest = "
+apiVersion: example.com/v1
+kind: Widget # unchecked: no CustomResourceDefinition
+metadata: {name: a}
+urls: [b?c] # warning: kubectl cannot read
+";
+    assert_eq!(check(manifest, &["--ignore-missing-schemas"])["skipped"], 1);
 }

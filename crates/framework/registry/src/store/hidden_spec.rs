@@ -44,7 +44,8 @@ impl Registry {
             field_manager::spec_without_withdrawn(write, self, stored, (new, old))?
         } else {
             let mut spec = stored.get("spec")?.clone();
-            remove_nulls(&mut spec, change.merge_patch().and_then(|patch| patch.get("spec")));
+            let patch = change.merge_patch().filter(|_| write.subresource.is_empty());
+            remove_nulls(&mut spec, patch.and_then(|patch| patch.get("spec")), old.get("spec"));
             spec
         };
         let mut whole = new.clone();
@@ -58,13 +59,15 @@ impl Registry {
     }
 }
 
-/// Removes what a merge patch sets to null, as `kubectl apply` does for a field that has left its manifest.
-fn remove_nulls(value: &mut Value, patch: Option<&Value>) {
+/// Removes the hidden fields that a merge patch sets to null, as `kubectl apply` does for one that has left its manifest.
+/// Those that are `shown` have been through defaulting and admission, which have put them back.
+fn remove_nulls(value: &mut Value, patch: Option<&Value>, shown: Option<&Value>) {
     for (name, below) in patch.and_then(Value::as_object).into_iter().flat_map(Map::iter) {
-        if below.is_null() {
+        let shown = shown.and_then(|shown| shown.get(name));
+        if below.is_null() && shown.is_none() {
             value.remove_at(&[name]);
         } else if let Some(mut member) = value.get(name).cloned() {
-            remove_nulls(&mut member, Some(below));
+            remove_nulls(&mut member, Some(below), shown);
             value.set(&[name], member);
         }
     }

@@ -318,9 +318,7 @@ impl Registry {
         held.writing();
         traces::event("Transaction prepared", |_| {});
         let put = Put { ttl: self.ttl(), ..Put::replacing(current.revision, stored.clone()) };
-        let finalizers = |object: &Value| items(object, &["metadata", "finalizers"]).len();
-        let is_released = metadata::is_deleting(&current.value) && finalizers(&new) < finalizers(&current.value);
-        let purpose = if is_released { Purpose::Deletion } else { Purpose::current() };
+        let purpose = if releases(&new, &current.value) { Purpose::Deletion } else { Purpose::current() };
         let answer = write.audit.timed(Layer::Storage, purpose.of(self.backend.put(self, subject, put))).await;
         held.answered(&answer);
         answer?.try_map(|committed| {
@@ -540,6 +538,18 @@ impl Registry {
     fn same_as_stored(&self, new: &Value, current: &Current, stored: &Bytes) -> bool {
         metadata::unchanged(new, &current.value) || self.form.is_served_as(stored, &current.bytes, current.revision)
     }
+}
+
+/// Returns whether an update removes a finalizer of an object that is being deleted, or changes only another's metadata
+/// and removes a finalizer or an owner. A full store could not be emptied without such updates.
+fn releases(new: &Value, old: &Value) -> bool {
+    let has_fewer = |list: &str| items(new, &["metadata", list]).len() < items(old, &["metadata", list]).len();
+    let mut members = new.as_object().into_iter().flat_map(|members| members.iter());
+    if metadata::is_deleting(old) {
+        return has_fewer("finalizers");
+    }
+    (has_fewer("finalizers") || has_fewer("ownerReferences"))
+        && members.all(|(name, value)| name.as_str() == "metadata" || old.get(name) == Some(value))
 }
 
 /// Replaces the whole object (PUT).

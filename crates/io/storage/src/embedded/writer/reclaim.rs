@@ -116,7 +116,7 @@ impl Writer {
         let wanted = Need { demand: need.demand.max(Demand::Small), ..need };
         if let Some(shortage) = self.shared.shortage(wanted) {
             let is_urgent =
-                need.demand == Demand::Essential && self.shared.shortage(Need { may_expand: false, ..need }).is_some();
+                need.demand == Demand::Essential && !need.may_expand && self.shared.shortage(need).is_some();
             // A failure is reported through the store's health, and leaves the shortage.
             let _ = self.reclaim(wanted, shortage, begun, is_urgent);
             if let Some(shortage) = self.shared.shortage(need) {
