@@ -22,7 +22,7 @@ use std::{
     sync::LazyLock,
 };
 
-use archive::{ROOT_KEYS, VERSION, record};
+use archive::{ROOT_KEYS, VERSION, host, record};
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use libfuzzer_sys::fuzz_target;
 use names::{ChainId, GenerationId, Hash, Name, Writer};

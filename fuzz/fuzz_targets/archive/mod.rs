@@ -11,6 +11,12 @@ pub const ROOT_KEYS: [(); 0] = [];
 /// Contents by name.
 pub type Contents = BTreeMap<String, Vec<u8>>;
 
+pub mod host {
+    pub fn name() -> &'static str {
+        ""
+    }
+}
+
 pub mod record {
     pub const ENCRYPTION: &str = "encryption-provider-config";
 
