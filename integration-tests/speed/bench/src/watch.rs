@@ -146,7 +146,7 @@ pub(crate) fn ends_objects(bookmark: &[u8]) -> bool {
 async fn next_event(body: &mut Body) -> Result<Event> {
     let frame = next_frame(body).await?;
     Ok(match watch_event(&frame)? {
-        ("ERROR", status) => bail!("{}", excerpt(status)),
+        ("ERROR", status) => return Err(Refused::of(&serde_json::to_value(protobuf::decode(status)?)?).into()),
         ("BOOKMARK", object) if ends_objects(object) => Event::EndOfObjects,
         ("BOOKMARK", _) => Event::Bookmark,
         _ => Event::Change,
@@ -165,9 +165,19 @@ async fn read_objects(body: &mut Body) -> Result<usize> {
 }
 
 /// Reads a collection through a watch-list, and returns its size.
+///
+/// A replica that shuts down meanwhile sends an error and then a 410. A reflector lists again, and so does this, once.
 pub(crate) async fn watch_list(client: &Client, path: &str) -> Result<usize> {
-    let mut body = open(client, path, &Start::Objects).await?;
-    timeout(TIMEOUT, read_objects(&mut body)).await?.with_context(|| format!("cannot watch-list {path}"))
+    let read = async {
+        let mut body = open(client, path, &Start::Objects).await?;
+        let objects = read_objects(&mut body).await;
+        if objects.is_err() && next_event(&mut body).await.is_err_and(|next| Refused::with(&next, StatusCode::GONE)) {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            return read_objects(&mut open(client, path, &Start::Objects).await?).await;
+        }
+        objects
+    };
+    timeout(TIMEOUT, read).await?.with_context(|| format!("cannot watch-list {path}"))
 }
 
 /// Runs `work`, and also returns the first change in a collection meanwhile, as the bytes of its event and their length.
