@@ -51,12 +51,12 @@ fn parse(text: &str, profile: &str) -> Result<AwsCredential> {
     let (mut pairs, mut is_in_profile) = (Vec::new(), false);
     // Each line is parsed by itself, so that a mistake hides no other line, and breaks no other profile.
     for (number, line) in (1..).zip(text.lines().map(str::trim)) {
-        let parsed = Ini::load_from_str_noescape(&format!("{line} "));
-        if line.starts_with('[') && line.contains(']') {
-            is_in_profile = parsed.is_ok_and(|it| it.section(Some(profile)).is_some());
+        if let Some(end) = line.find(']').filter(|_| line.starts_with('[')) {
+            is_in_profile =
+                Ini::load_from_str_noescape(&line[..=end]).is_ok_and(|it| it.section(Some(profile)).is_some());
         } else if is_in_profile {
             // The parser's message could quote a secret.
-            let Ok(parsed) = parsed else {
+            let Ok(parsed) = Ini::load_from_str_noescape(&format!("{line} ")) else {
                 bail!("line {number} has no =, or a quote or a bracket that is not closed")
             };
             let found = parsed.iter().flat_map(|(_, pairs)| pairs.iter());
@@ -94,7 +94,7 @@ mod tests {
     #[test]
     fn file_is_read_as_people_write_it() {
         for (text, secret) in [
-            ("[a]\nID=\"k\"\nSECRET = 's/+'\nTOKEN=t", "s/+"),
+            ("[a] main\nID=\"k\"\nSECRET = 's/+'\nTOKEN=t", "s/+"),
             ("  [a] # work\n  ; old\n\tID = k # new\n  # a note\n  TOKEN = t\n\nSECRET=#s;\n", "#s;"),
             ("[a]\nID=k\nSECRET=\\n\\\nTOKEN=t\n", "\\n\\"),
             ("[b]\nTOKEN=u\ns3 =\n  x = y\n[a]\nAWS_ACCESS_KEY_ID=k\nSECRET=s\nTOKEN=t\nID=l\n[a]\nID=m\n", "s"),
