@@ -98,7 +98,8 @@ def main() -> int:
     directory = f"-Ldependency={Path(built['tokio']).parent}"
     environment = {**os.environ, "CARGO_BIN_EXE_operator": "operator"}
     # Make's pipe for jobs is not passed on.
-    environment.pop("MAKEFLAGS", None)
+    for name in ("MAKEFLAGS", "MFLAGS"):
+        environment.pop(name, None)
     failed = []
     with TemporaryDirectory() as out:
         rustc = ["rustc", "--edition=2024", "--emit=metadata", "-Awarnings", f"--out-dir={out}", directory, *externs]
