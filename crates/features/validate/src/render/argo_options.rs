@@ -275,7 +275,7 @@ fn missing(written: &str, is_certain: bool) -> Unrendered {
 fn matches(tree: &Tree, pattern: &Path) -> Vec<PathBuf> {
     let Some(start) = pattern.ancestors().find(|parent| parent.is_dir()) else { return Vec::new() };
     let Some(glob) = glob(&relative(start, pattern), Star::InName) else { return Vec::new() };
-    tree.scan(start, &|_| true).into_iter().filter(|file| glob.is_match(relative(start, file))).collect()
+    tree.scan(start, &|_| true).into_iter().filter(|file| glob.is_match(&relative(start, file))).collect()
 }
 
 /// Reads `[old=]name[:tag][@digest]`.

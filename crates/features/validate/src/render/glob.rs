@@ -1,29 +1,61 @@
 //! The patterns by which Flux and Argo CD select files.
+//!
+//! They must match Go's: `?` and brackets stand for a character, and a backslash escapes in brackets too. The globset
+//! crate differs in both, and would select other files without an error.
 
-use globset::{GlobBuilder, GlobSet};
+use regex_automata::meta::Regex;
 
 /// What `*` and `?` may match.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Star {
-    /// Anything but a slash. `**` stands for any number of directories.
+    /// Anything but a slash. As a whole name, `**` stands for any number of directories.
     InName,
     /// Slashes too. `**` is then no different from `*`.
     InPath,
 }
 
 /// Compiles a pattern. Returns `None` if it is empty or malformed.
-pub(super) fn glob(pattern: &str, star: Star) -> Option<GlobSet> {
+pub(super) fn glob(pattern: &str, star: Star) -> Option<Regex> {
     if pattern.is_empty() {
         return None;
     }
-    let mut pattern = pattern.to_owned();
-    while star == Star::InPath && pattern.contains("**") {
-        pattern = pattern.replace("**", "*");
+    let any = if star == Star::InName { "[^/]" } else { "." };
+    let literal = |character: char| format!("\\x{{{:x}}}", u32::from(character));
+    let (mut rest, mut expression, mut braces, mut previous) = (pattern.chars(), String::new(), 0, '/');
+    while let Some(character) = rest.next() {
+        match character {
+            '*' => {
+                let after = rest.as_str().trim_start_matches('*');
+                let is_deep = star == Star::InName && after.len() < rest.as_str().len() && "/{,".contains(previous);
+                rest = after.chars();
+                match after.chars().next() {
+                    Some('/') if is_deep => {
+                        rest.next();
+                        expression += "(?:.*/)?";
+                        continue;
+                    }
+                    None | Some(',' | '}') if is_deep => expression += ".*",
+                    _ => expression.extend([any, "*"]),
+                }
+            }
+            '?' => expression += any,
+            '{' => {
+                braces += 1;
+                expression += "(?:";
+            }
+            ',' if braces > 0 => expression.push('|'),
+            '}' if braces > 0 => {
+                braces -= 1;
+                expression.push(')');
+            }
+            '!' | '^' if expression.ends_with('[') => expression.push('^'),
+            '[' | '-' | ']' => expression.push(character),
+            '\\' => expression += &literal(rest.next()?),
+            _ => expression += &literal(character),
+        }
+        previous = character;
     }
-    let glob =
-        GlobBuilder::new(&pattern).literal_separator(star == Star::InName).empty_alternates(true).build().ok()?;
-    // A single glob's matcher would panic at a pattern that is too large.
-    GlobSet::new([glob]).ok()
+    Regex::new(&format!("^(?:{expression})$")).ok()
 }
 
 #[cfg(test)]
@@ -31,14 +63,19 @@ mod tests {
     use super::{Star::*, *};
 
     #[test]
-    fn stars_cross_slashes_only_where_they_may() {
+    fn patterns_match_as_in_go() {
         for (pattern, star, matched, other) in [
             ("apps/*", InName, "apps/é", "apps/a/b"),
             ("apps/**", InName, "apps/a/b", "apps"),
+            ("a**", InName, "ab", "a/b"),
+            ("d/***/a", InName, "d/e/f/a", "d/ea"),
+            ("**/**/a", InName, "a", "ba"),
             ("**/a.{yml,yaml}", InName, "a.yml", "ba.yml"),
             ("**/a{,/**/*}", InName, "x/a/b/c", "x/ab"),
             ("**/a{,/**/*}", InName, "a", "b"),
             ("[!a-c]?\\*", InName, "dx*", "ax*"),
+            ("?[é]", InName, "üé", "üüé"),
+            ("[a\\-c\\]]", InName, "-", "b"),
             ("*.yaml", InPath, "a/b.yaml", "a.yml"),
             ("apps/**/c.json", InPath, "apps/a/b/c.json", "apps/c.json"),
             ("{a/*,b.yaml}", InPath, "a/b/c", "c/b.yaml"),

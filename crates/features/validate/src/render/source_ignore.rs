@@ -4,7 +4,7 @@
 
 use std::path::{Path, PathBuf};
 
-use globset::GlobSet;
+use regex_automata::meta::Regex;
 
 use super::{
     glob::{Star, glob},
@@ -23,7 +23,7 @@ pub(super) struct SourceIgnore(Vec<Pattern>);
 struct Pattern {
     directory: PathBuf,
     /// Matches the way from there to a file.
-    glob: GlobSet,
+    glob: Regex,
     excludes: bool,
 }
 
@@ -43,15 +43,16 @@ impl SourceIgnore {
     }
 
     pub(super) fn excludes(&self, file: &Path) -> bool {
-        let matches =
-            |pattern: &&Pattern| file.strip_prefix(&pattern.directory).is_ok_and(|way| pattern.glob.is_match(way));
+        let matches = |pattern: &&Pattern| {
+            file.strip_prefix(&pattern.directory).is_ok_and(|way| pattern.glob.is_match(&*way.to_string_lossy()))
+        };
         self.0.iter().rfind(matches).is_some_and(|pattern| pattern.excludes)
     }
 }
 
 /// Git's patterns have no alternatives.
 fn literal_braces(text: &str) -> String {
-    text.replace('{', "\\{").replace('}', "\\}")
+    text.replace('{', "\\{")
 }
 
 fn patterns(directory: &Path, text: &str) -> Vec<Pattern> {
