@@ -1,7 +1,10 @@
 //! Reusable pieces of documents. A piece is built once and shared by many responses, plain or compressed. A compressed
 //! response concatenates compressed pieces, so only changed pieces are recompressed.
 
-use std::sync::{Arc, OnceLock};
+use std::{
+    fmt,
+    sync::{Arc, OnceLock},
+};
 
 use bytes::Bytes;
 use flate2::{Compress, Compression, Crc, Decompress, FlushCompress, FlushDecompress};
@@ -13,12 +16,22 @@ const LAST_BLOCK: [u8; 2] = [3, 0];
 /// The header of a gzip member: deflate, no name, no time, an unknown system.
 pub(super) const HEADER: [u8; 10] = [0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 255];
 
-/// A cached part of a body: plain, compressed, or both.
+/// A part of a body, which is cached plain, compressed or both, or else built for each response.
 #[derive(Debug)]
 pub struct Piece {
     length: usize,
     text: Option<Bytes>,
     packed: OnceLock<Packed>,
+    builder: Option<Builder>,
+}
+
+/// Returns the same text at each call.
+struct Builder(Box<dyn Fn() -> Vec<u8> + Send + Sync>);
+
+impl fmt::Debug for Builder {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Builder")
+    }
 }
 
 /// Deflate blocks that reference no earlier data and end on a byte boundary.
@@ -32,13 +45,28 @@ impl Piece {
     /// Creates an uncompressed piece, which is compressed on first demand.
     pub fn plain(text: impl Into<Bytes>) -> Arc<Piece> {
         let text = text.into();
-        Arc::new(Piece { length: text.len(), text: Some(text), packed: OnceLock::new() })
+        Arc::new(Piece { length: text.len(), text: Some(text), packed: OnceLock::new(), builder: None })
     }
 
     /// Creates a piece that is stored compressed.
     fn packed(text: &[u8]) -> Arc<Piece> {
         let packed = Packed::of(text, Compression::default());
-        Arc::new(Piece { length: text.len(), text: None, packed: packed.into() })
+        Arc::new(Piece { length: text.len(), text: None, packed: packed.into(), builder: None })
+    }
+
+    /// Creates a piece that keeps only its length. `build` must always return the same text.
+    pub(crate) fn on_demand(length: usize, build: impl Fn() -> Vec<u8> + Send + Sync + 'static) -> Arc<Piece> {
+        Arc::new(Piece { length, text: None, packed: OnceLock::new(), builder: Some(Builder(Box::new(build))) })
+    }
+
+    /// Returns whether [`Piece::text`] has to build the text, which is slow.
+    pub(crate) fn is_on_demand(&self) -> bool {
+        self.builder.is_some()
+    }
+
+    /// Returns the bytes of content that it keeps in memory.
+    pub(crate) fn kept_len(&self) -> usize {
+        self.text.as_ref().map_or(0, Bytes::len) + self.packed.get().map_or(0, |packed| packed.blocks.len())
     }
 
     /// Returns the uncompressed length in bytes.
@@ -52,12 +80,12 @@ impl Piece {
         match (&self.text, self.packed.get()) {
             (Some(text), _) => text.clone(),
             (None, Some(packed)) => packed.text(self.length),
-            (None, None) => Bytes::new(),
+            (None, None) => self.builder.as_ref().map(|builder| (builder.0)().into()).unwrap_or_default(),
         }
     }
 
     fn as_packed(&self) -> &Packed {
-        self.packed.get_or_init(|| Packed::of(self.text.as_deref().unwrap_or_default(), Compression::fast()))
+        self.packed.get_or_init(|| Packed::of(&self.text(), Compression::fast()))
     }
 }
 

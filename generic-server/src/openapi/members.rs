@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use apimachinery::{Value, codec::json, schema::openapi::Flavor};
+use apimachinery::{Str, Value, codec::json, schema::openapi::Flavor};
 
 use super::gnostic;
 use crate::{Piece, PieceWriter};
@@ -55,17 +55,8 @@ impl Members {
     /// Appends a member.
     pub(crate) fn put(&mut self, name: &str, value: &Value) {
         let (flavor, part, follows) = (self.flavor, self.part, std::mem::replace(&mut self.follows, true));
-        match self.encoding {
-            Encoding::Json => self.writer.put(|out| {
-                if follows {
-                    out.push(b',');
-                }
-                json::write_string(out, name);
-                out.push(b':');
-                json::encode_into(out, value);
-            }),
-            Encoding::Protobuf => self.writer.put(|out| gnostic::put_member(out, flavor, part, name, value)),
-        }
+        let encoding = self.encoding;
+        self.writer.put(|out| put_member(out, (flavor, encoding, part), follows, name, value));
     }
 
     /// Appends all members of an object.
@@ -78,5 +69,30 @@ impl Members {
     /// Returns all written members as pieces.
     pub(crate) fn finish(self) -> Vec<Arc<Piece>> {
         self.writer.finish()
+    }
+}
+
+/// Returns the text of members that follow others.
+pub(crate) fn following_text<'a>(
+    form: (Flavor, Encoding, Part),
+    members: impl Iterator<Item = (&'a Str, &'a Value)>,
+) -> Vec<u8> {
+    let mut text = Vec::new();
+    members.for_each(|(name, value)| put_member(&mut text, form, true, name, value));
+    text
+}
+
+fn put_member(out: &mut Vec<u8>, form: (Flavor, Encoding, Part), follows: bool, name: &str, value: &Value) {
+    let (flavor, encoding, part) = form;
+    match encoding {
+        Encoding::Json => {
+            if follows {
+                out.push(b',');
+            }
+            json::write_string(out, name);
+            out.push(b':');
+            json::encode_into(out, value);
+        }
+        Encoding::Protobuf => gnostic::put_member(out, flavor, part, name, value),
     }
 }

@@ -6,7 +6,7 @@ use std::{
 };
 
 use apimachinery::{
-    Str,
+    Str, Value,
     codec::json,
     meta::GroupVersionKind,
     schema::{TypeId, builtin, openapi::Flavor},
@@ -20,11 +20,13 @@ use registry::{
 };
 
 use super::{
-    members::{Encoding, Members, Part, Parts},
+    budget::{self, Charge},
+    members::{Encoding, Members, Part, Parts, following_text},
     paths::Paths,
     schemas::Schemas,
     v2,
 };
+use crate::Piece;
 
 /// A function that looks up the serialized `openAPIV3Schema` of a custom resource version.
 pub type Published = Arc<dyn Fn(&Resource) -> Option<Bytes> + Send + Sync>;
@@ -34,9 +36,10 @@ pub type Published = Arc<dyn Fn(&Resource) -> Option<Bytes> + Send + Sync>;
 pub struct RowParts {
     /// The row's own schema lookup, which takes precedence over the endpoint's.
     published: Option<Published>,
-    source: OnceLock<Source>,
+    source: OnceLock<Arc<Source>>,
     /// The cached parts, indexed by flavor and encoding.
     added: [OnceLock<Added>; 4],
+    charge: Charge,
 }
 
 /// The input to the parts, kept for as long as the row is served.
@@ -64,7 +67,7 @@ impl RowParts {
         &self.source(row, published).hash
     }
 
-    fn source(&self, row: &Resource, published: &Published) -> &Source {
+    fn source(&self, row: &Resource, published: &Published) -> &Arc<Source> {
         self.source.get_or_init(|| {
             let published = self.published.as_ref().unwrap_or(published);
             let schema = published(row);
@@ -75,7 +78,7 @@ impl RowParts {
             let kinds = own.map(|sub| &sub.response_kind).filter(|kind| kind.kind != row.kind);
             let documents: Vec<_> = kinds.filter_map(document).collect();
             let hash = hash_of(row, schema.iter().chain(documents.iter().map(|(_, schema)| schema)));
-            Source { schema, documents, hash }
+            Arc::new(Source { schema, documents, hash })
         })
     }
 
@@ -87,27 +90,84 @@ impl RowParts {
     pub(crate) fn added(&self, row: &Resource, published: &Published, flavor: Flavor, encoding: Encoding) -> &Added {
         self.added[Self::place(flavor, encoding)].get_or_init(|| {
             let source = self.source(row, published);
-            let schema = source.schema.as_ref().and_then(|text| json::decode(text).ok());
-            let mut schemas = Schemas::new(flavor);
-            schemas.custom_kind(row, schema.as_ref());
-            for (kind, schema) in &source.documents {
-                schemas.document_kind(kind.as_ref(), &json::decode(schema).unwrap_or_default());
-            }
-            let mut paths = Paths::new(&mut schemas);
-            paths.row(row);
-            let mut item = paths.into_value();
-            if flavor == Flavor::V2 {
-                v2::lower_all(&mut item);
-                v2::customize_all(&mut item);
-            }
-            let mut members = Members::following(flavor, encoding, Part::Paths);
-            members.put_all(&item);
-            let paths = members.finish();
-            let mut members = Members::following(flavor, encoding, Part::Definitions);
-            schemas.others().for_each(|(name, schema)| members.put(name, schema));
-            let parts = Parts { paths, definitions: members.finish(), ..Parts::default() };
+            let mut schemas = source.schemas(row, flavor);
+            let item = paths_of(row, &mut schemas);
+            let parts = if budget::has_room() {
+                let mut members = Members::following(flavor, encoding, Part::Paths);
+                members.put_all(&item);
+                let paths = members.finish();
+                let mut members = Members::following(flavor, encoding, Part::Definitions);
+                schemas.others().for_each(|(name, schema)| members.put(name, schema));
+                let definitions = members.finish();
+                self.charge.add(paths.iter().chain(&definitions).map(|piece| piece.kept_len()).sum());
+                Parts { paths, definitions, ..Parts::default() }
+            } else {
+                OnDemand { row: row.clone(), source: source.clone(), flavor, encoding }.parts(&item, &schemas)
+            };
             Added { parts, needs: schemas.built_ins().collect() }
         })
+    }
+}
+
+impl Source {
+    /// Returns the row's own definitions.
+    fn schemas(&self, row: &Resource, flavor: Flavor) -> Schemas {
+        let schema = self.schema.as_ref().and_then(|text| json::decode(text).ok());
+        let mut schemas = Schemas::new(flavor);
+        schemas.custom_kind(row, schema.as_ref());
+        for (kind, schema) in &self.documents {
+            schemas.document_kind(kind.as_ref(), &json::decode(schema).unwrap_or_default());
+        }
+        schemas
+    }
+}
+
+/// Returns a row's paths, and adds the built-in definitions that they reference to `schemas`.
+fn paths_of(row: &Resource, schemas: &mut Schemas) -> Value {
+    let mut paths = Paths::new(schemas);
+    paths.row(row);
+    let mut item = paths.into_value();
+    if schemas.flavor() == Flavor::V2 {
+        v2::lower_all(&mut item);
+        v2::customize_all(&mut item);
+    }
+    item
+}
+
+/// What builds a row's parts for each response.
+struct OnDemand {
+    row: Resource,
+    source: Arc<Source>,
+    flavor: Flavor,
+    encoding: Encoding,
+}
+
+impl OnDemand {
+    /// Measures the row's paths and definitions, and returns pieces that build them again.
+    fn parts(self, paths: &Value, schemas: &Schemas) -> Parts {
+        let own = Arc::new(self);
+        let piece = |length: usize, build: fn(&OnDemand) -> Vec<u8>| {
+            let own = own.clone();
+            if length == 0 { Vec::new() } else { vec![Piece::on_demand(length, move || build(&own))] }
+        };
+        Parts {
+            paths: piece(own.paths_text(paths).len(), |own| {
+                own.paths_text(&paths_of(&own.row, &mut Schemas::new(own.flavor)))
+            }),
+            definitions: piece(own.definitions_text(schemas).len(), |own| {
+                own.definitions_text(&own.source.schemas(&own.row, own.flavor))
+            }),
+            ..Parts::default()
+        }
+    }
+
+    fn paths_text(&self, paths: &Value) -> Vec<u8> {
+        let members = paths.as_object().into_iter().flatten().map(|(name, item)| (name, item));
+        following_text((self.flavor, self.encoding, Part::Paths), members)
+    }
+
+    fn definitions_text(&self, schemas: &Schemas) -> Vec<u8> {
+        following_text((self.flavor, self.encoding, Part::Definitions), schemas.others())
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod conditions;
 mod deletion;
+mod documents;
 mod expiry;
 mod loading;
 mod schemas;

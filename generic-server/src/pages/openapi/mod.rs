@@ -8,15 +8,18 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use apimachinery::meta::Status;
+use apimachinery::{Str, meta::Status};
 use arc_swap::{ArcSwap, ArcSwapOption};
 use async_trait::async_trait;
+use bytes::Bytes;
+use futures_util::{StreamExt as _, stream};
 use http::{HeaderMap, HeaderValue, StatusCode, header};
 
 use self::documents::{Documents, Shared};
 use crate::{
-    body::{Body, Piece},
+    body::{Body, BodyError, Piece},
     endpoint::Endpoint,
+    offload,
     openapi::{Described, members::Encoding, remote::Merged, row::Published},
     request::Request,
     response::Response,
@@ -91,6 +94,23 @@ fn response(status: StatusCode, media: Option<&'static str>, body: Body) -> Resp
         response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(media));
     }
     response
+}
+
+/// Returns a document's body. Pieces that are not kept are built one at a time, as the client reads.
+fn body(request: &Request, pieces: Vec<Arc<Piece>>) -> Body {
+    if !pieces.iter().any(|piece| piece.is_on_demand()) {
+        return Body::pieces(pieces);
+    }
+    let length: u64 = pieces.iter().map(|piece| piece.len() as u64).sum();
+    let user = request.user.name.clone();
+    let texts = stream::iter(pieces).then(move |piece: Arc<Piece>| text_of(piece, user.clone()));
+    Body::large(texts, Some(length), length)
+}
+
+async fn text_of(piece: Arc<Piece>, user: Str) -> Result<Bytes, BodyError> {
+    // Even a short text may come from a large schema.
+    let size = if piece.is_on_demand() { usize::MAX } else { 0 };
+    offload::sized(&user, size, || piece.text()).await.map_err(|status| BodyError::from(status.message))
 }
 
 /// The media types of one OpenAPI version: the `application/` subtype that clients request, and the response content
@@ -215,7 +235,7 @@ impl OpenApi {
             return Ok(hashed(empty(StatusCode::NOT_MODIFIED), &hash, false));
         }
         let pieces = self.build(move |shared, published| made.v2(encoding, shared, published, remote.as_deref()));
-        Ok(hashed(response(StatusCode::OK, Some(media), Body::pieces(pieces.await?)), &hash, false))
+        Ok(hashed(response(StatusCode::OK, Some(media), body(request, pieces.await?)), &hash, false))
     }
 }
 
@@ -238,7 +258,7 @@ where
     if has(request, hash) {
         return Ok(hashed(empty(StatusCode::NOT_MODIFIED), hash, asked.is_some()));
     }
-    let body = Body::pieces(pieces(encoding).await?);
+    let body = body(request, pieces(encoding).await?);
     Ok(hashed(response(StatusCode::OK, Some(media), body), hash, asked.is_some()))
 }
 
