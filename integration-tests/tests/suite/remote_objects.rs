@@ -1,7 +1,7 @@
 //! Objects of an aggregated server as owners and dependents. While it is down, nothing is inferred about its objects,
 //! and waiting objects get an event.
 
-use integration_tests::{Aggregated, Server};
+use integration_tests::{Aggregated, Server, crd};
 use serde_json::{Value, json};
 
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
@@ -291,6 +291,46 @@ fn quota_counts_objects_of_other_servers() {
     let used = || server.request("GET", &format!("{quotas}/q"), None).json()["status"]["used"].take();
     server.in_the_end("the unknown count is left out", || used() == json!({"count/secrets": "0"}));
     server.made("/api/v1/namespaces/default/secrets", object("admitted", &[]));
+}
+
+/// The periodic recount comes later than `in_the_end` gives up.
+#[test]
+fn quota_may_precede_its_api() {
+    const SERVICES: &str = "/apis/apiregistration.k8s.io/v1/apiservices";
+    const QUOTAS: &str = "/api/v1/namespaces/default/resourcequotas";
+    let (server, _other) = servers();
+    server.made(BOXES, object("a", &[]));
+    let spec = server.request("GET", &format!("{SERVICES}/v1.boxes.test"), None).json()["spec"].take();
+    delete(&server, &format!("{SERVICES}/v1.boxes.test"), "Background");
+    let define = |name: &str, kind: &str| {
+        let version = crd::version("v1", true, crd::spec_schema(json!({})));
+        let definition = crd::definition(name, kind, "Namespaced", &[version]);
+        server.made("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", definition);
+    };
+    // The next CRD of this group changes no APIService.
+    define("pens.desk.test", "Pen");
+    let uses = |name: &str, count: &str| {
+        server.in_the_end(&format!("{name}: {count}"), || {
+            let quota = server.request("GET", &format!("{QUOTAS}/{name}"), None).json();
+            quota["status"]["used"][format!("count/{name}")] == count
+        });
+    };
+    for name in ["boxes.boxes.test", "cups.desk.test"] {
+        server.made(QUOTAS, json!({"metadata": {"name": name}, "spec": {"hard": {format!("count/{name}"): "5"}}}));
+        uses(name, "0");
+    }
+    // The recount that follows each write of a status would find the new APIs too.
+    std::thread::sleep(std::time::Duration::from_secs(2));
+
+    define("cups.desk.test", "Cup");
+    let cups = "/apis/desk.test/v1/namespaces/default/cups";
+    server.made(cups, json!({"apiVersion": "desk.test/v1", "kind": "Cup", "metadata": {"name": "a"}}));
+    uses("cups.desk.test", "1");
+    delete(&server, &format!("{cups}/a"), "Background");
+    uses("cups.desk.test", "0");
+
+    server.made(SERVICES, json!({"metadata": {"name": "v1.boxes.test"}, "spec": spec}));
+    uses("boxes.boxes.test", "1");
 }
 
 #[test]

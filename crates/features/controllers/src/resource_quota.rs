@@ -1,10 +1,11 @@
-//! Recalculates ResourceQuota usage when a limit changes, when objects are deleted or use less, and periodically.
-//! Admission charges for new objects.
+//! Recalculates ResourceQuota usage when a limit or an API changes, when objects are deleted or use less, and
+//! periodically. Admission charges for new objects.
 
 mod aggregated;
 
 use std::{
     collections::{HashMap, HashSet},
+    future::pending,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering::Relaxed},
@@ -20,13 +21,14 @@ use apimachinery::{
 use generic_server::table::Lookup;
 use kube_core::admission::Recount;
 use parking_lot::Mutex;
-use storage::cache::Object;
+use registry::Lister;
+use storage::cache::{CacheEntry, Object};
 use tokio::{sync::Notify, task::JoinSet};
 
 use self::aggregated::Lists;
 use crate::{
     context::ControllerContext,
-    follow::follow,
+    follow::{Changes, follow},
     kinds::{List, StoredKind},
     objects,
     objects::Key,
@@ -36,6 +38,7 @@ use crate::{
 
 const QUEUE: &str = "resourcequota_primary";
 const QUOTAS: GrRef<'static> = GrRef::new("", "resourcequotas");
+const API_SERVICES: GrRef<'static> = GrRef::new("apiregistration.k8s.io", "apiservices");
 /// The number of quotas recounted concurrently (`--concurrent-resource-quota-syncs`).
 const WORKERS: usize = 5;
 /// The interval between unconditional recounts (`--resource-quota-sync-period`).
@@ -99,7 +102,9 @@ pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
     };
     tokio::select! {
         () = follow(&quotas, move |old, new| of_quota.quota_changed(old, new), || ready.synced()) => {}
-        () = of_objects.follow_objects() => {}
+        () = of_objects.clone().follow_objects() => {}
+        () = of_objects.follow_groups(&of_objects.shared.definitions) => {}
+        () = of_objects.follow_api_services() => {}
         () = queue.work(WORKERS, sync) => {}
     }
 }
@@ -134,6 +139,38 @@ impl Controller {
             self.queue.add(key);
         } else {
             self.lists.forget(&key);
+        }
+    }
+
+    async fn follow_api_services(&self) {
+        self.shared.kinds.loaded().await;
+        let services = self.shared.kinds.list().resource(API_SERVICES).cloned();
+        match services {
+            Some(services) => self.follow_groups(&services.lister).await,
+            None => pending().await,
+        }
+    }
+
+    /// Queues the quotas that count a resource in the group of a changed CRD or APIService.
+    async fn follow_groups(&self, lister: &Lister) {
+        let mut changes = Changes::of(lister);
+        while changes.wait().await {
+            let changed = changes.take();
+            let entries = changed.iter().filter_map(|(old, new)| new.as_ref().or(old.as_ref()));
+            self.groups_changed(&entries.filter_map(group_of).collect());
+        }
+    }
+
+    fn groups_changed(&self, groups: &HashSet<&str>) {
+        if groups.is_empty() {
+            return;
+        }
+        for (namespace, quotas) in &self.known.lock().quotas {
+            for (name, counted) in quotas {
+                if counted.iter().any(|resource| groups.contains(resource.group.as_str())) {
+                    self.queue.add(Key { namespace: namespace.clone(), name: name.clone() });
+                }
+            }
         }
     }
 
@@ -231,7 +268,7 @@ impl Controller {
         let status = [("hard", hard), ("used", used)].map(|(name, value)| (Str::new_static(name), value));
         let status = Value::from(Map::from_iter(status));
         if latest.get("status") == Some(&status) {
-            let resync = if aggregated.has_other_kinds { AGGREGATED_RESYNC } else { RESYNC };
+            let resync = if aggregated.is_empty() { RESYNC } else { AGGREGATED_RESYNC };
             return Ok(Outcome::After(if is_exact { resync } else { self.pause() }));
         }
         latest.set(&["status"], status);
@@ -319,6 +356,11 @@ fn only_releases(quota: &Value, hard: &Value, used: &Value) -> bool {
     quota.at(&["status", "hard"]) == Some(hard)
         && quota.at(&["status", "used"]) != Some(used)
         && used.as_object().into_iter().flatten().all(is_covered)
+}
+
+/// Returns the group of a CRD or an APIService, which follows the first dot of its name.
+fn group_of(entry: &CacheEntry) -> Option<&str> {
+    Some(entry.key().rsplit('/').next()?.split_once('.')?.1)
 }
 
 fn is_ruled(kind: &StoredKind) -> bool {

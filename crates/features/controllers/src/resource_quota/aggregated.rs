@@ -13,7 +13,7 @@ use apimachinery::{
     Map, Str, Value,
     fields::items,
     json::scan,
-    meta::{GrRef, GroupResource, status::Status},
+    meta::{GroupResource, status::Status},
     request::Verb,
 };
 use futures_util::future::join_all;
@@ -22,7 +22,7 @@ use parking_lot::Mutex;
 use supervisor::WeakMap;
 use tokio::{sync::Semaphore, task::JoinSet, time::timeout};
 
-use super::with_later_charges;
+use super::{API_SERVICES, with_later_charges};
 use crate::{client::Client, context::ControllerContext, kinds::List, objects::Key, remote, workqueue::Queue};
 
 /// The verbs that a resource needs to be counted (same as upstream).
@@ -62,8 +62,6 @@ pub(super) struct Aggregated {
     listed: Vec<(GroupResource, usize, Value)>,
     pending: Vec<GroupResource>,
     unknown: Vec<GroupResource>,
-    /// Whether it limits a resource that this server does not store. Its APIService may be yet to come.
-    pub(super) has_other_kinds: bool,
 }
 
 impl Lists {
@@ -81,10 +79,8 @@ impl Lists {
         let hard = quota.at(&["spec", "hard"]).and_then(Value::as_object);
         let mut names = Recount::counted_by_name(hard.into_iter().flat_map(Map::keys).map(Str::as_str));
         names.retain(|name| kinds.resource(name.as_ref()).is_none());
-        let has_other_kinds = !names.is_empty();
         names.retain(|name| may_be_aggregated(kinds, &name.group));
-        let mut aggregated =
-            Aggregated { listed: Vec::new(), pending: Vec::new(), unknown: Vec::new(), has_other_kinds };
+        let mut aggregated = Aggregated { listed: Vec::new(), pending: Vec::new(), unknown: Vec::new() };
         let mut earlier = self.slow.lock().remove(key).unwrap_or_default();
         if names.is_empty() {
             return Ok(aggregated);
@@ -150,6 +146,11 @@ impl SlowList {
 }
 
 impl Aggregated {
+    /// Returns whether the quota limits nothing in the group of another server.
+    pub(super) fn is_empty(&self) -> bool {
+        self.listed.is_empty() && self.pending.is_empty() && self.unknown.is_empty()
+    }
+
     pub(super) fn add_to(&self, recount: &mut Recount) {
         for (name, count, _) in &self.listed {
             (0..*count).for_each(|_| recount.add(&name.group, &name.resource, &Value::Null));
@@ -179,7 +180,7 @@ impl Aggregated {
 
 /// Returns whether an APIService of the group may name a Service.
 fn may_be_aggregated(kinds: &List, group: &str) -> bool {
-    let Some(services) = kinds.resource(GrRef::new("apiregistration.k8s.io", "apiservices")) else { return false };
+    let Some(services) = kinds.resource(API_SERVICES) else { return false };
     let Ok(snapshot) = services.lister.cache().synced() else { return true };
     let of_group = snapshot.range("", None).filter(|service| service.key().ends_with(group));
     of_group.filter_map(|service| service.object()).any(|service| {
