@@ -218,3 +218,39 @@ fn volumes_hide_the_machines_files() {
         assert_eq!(run_script(server, &at("free"), &[mode, "--host-volume=host"], r#"ls "$DATA""#)[0], "own\n");
     }
 }
+
+#[test]
+fn program_starts_without_access_to_services() {
+    const RBAC: &str = "/apis/rbac.authorization.k8s.io/v1";
+    let mut server = Server::prepare();
+    server.use_default_controllers();
+    server.set_arguments(&FLAGS);
+    server.add_tokens("anntoken,ann,ann\n");
+    server.run();
+    until(&server, &format!("{CORE}/serviceaccounts/default"), "/kind", "ServiceAccount");
+    let _webhook = install(&server, json!({"containers": [{"name": "c", "image": "i"}]}));
+    let resources = "pods pods/status deployments replicasets serviceaccounts serviceaccounts/token secrets configmaps \
+                     nodes endpointslices events leases";
+    let rule = json!({"apiGroups": ["*"], "verbs": ["*"], "resources": Vec::from_iter(resources.split(' '))});
+    server.made(&format!("{RBAC}/clusterroles"), json!({"metadata": {"name": "ann"}, "rules": [rule]}));
+    let binding = json!({"metadata": {"name": "ann"}, "subjects": [{"kind": "User", "name": "ann"}],
+        "roleRef": {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": "ann"}});
+    server.made(&format!("{RBAC}/clusterrolebindings"), binding);
+    server.in_the_end("the role applies", || server.ask("anntoken", "GET", PODS, None).status == 200);
+    assert_eq!(server.ask("anntoken", "GET", &format!("{CORE}/services"), None).status, 403);
+
+    let cluster = json!({"server": format!("https://127.0.0.1:{}", server.port()), "insecure-skip-tls-verify": true});
+    let config = json!({"apiVersion": "v1", "kind": "Config", "current-context": "c",
+        "contexts": [{"name": "c", "context": {"cluster": "c", "user": "c"}}],
+        "clusters": [{"name": "c", "cluster": cluster}], "users": [{"name": "c", "user": {"token": "anntoken"}}]});
+    let file = server.dir().join("ann.kubeconfig");
+    fs::write(&file, config.to_string()).expect("written");
+    let output = isolated(binary())
+        .args(["run-as", "deploy/op", "--", "sh", "-c", "echo ${OP_SERVICE_PORT-unset}"])
+        .env("KUBECONFIG", file)
+        .stdin(Stdio::null())
+        .output()
+        .expect("it runs");
+    assert_eq!(String::from_utf8_lossy(&output.stdout), "unset\n", "{output:?}");
+    assert!(String::from_utf8_lossy(&output.stderr).contains("gets no variables"), "{output:?}");
+}
