@@ -289,6 +289,26 @@ fn merge_patch_removes_the_hidden_fields_that_it_names() {
 }
 
 #[test]
+fn removal_of_a_hidden_field_is_validated() {
+    let text = json!({"type": "string"});
+    let fields = json!({"to": text, "note": text, "mode": {"type": "string", "default": "safe"}});
+    let mut new = version_with("v2", fields);
+    new["schema"]["openAPIV3Schema"]["properties"]["spec"]["required"] = json!(["to", "mode"]);
+    let server = start_with(&[version_with("v1", json!({})), new]);
+    apply(&server, "v2", "a", "git", json!({"spec": {"replicas": 1, "to": "s3", "note": "n", "mode": "fast"}}));
+    let patched = server.request("PATCH", &path("v1", "a"), Some(&json!({"spec": {"to": null}})));
+    let object =
+        json!({"apiVersion": format!("{GROUP}/v1"), "kind": "Map", "metadata": {"name": "a"}, "spec": {"replicas": 1}});
+    let target = format!("{}?fieldManager=git", path("v1", "a"));
+    let applied = send(server.port(), "PATCH", &target, "application/apply-patch+yaml", object.to_string().as_bytes());
+    for reply in [patched, applied.expect("a reply")] {
+        assert!(reply.status == 422 && reply.text().contains("spec.to: Required value"), "{}", reply.text());
+    }
+    patch(&server, "v1", "a", &json!({"spec": {"note": null, "mode": null}}));
+    assert_eq!(stored(&server, "a")["spec"], json!({"replicas": 1, "to": "s3", "mode": "safe"}));
+}
+
+#[test]
 fn policies_see_the_hidden_spec_that_is_kept() {
     const ADMISSION: &str = "/apis/admissionregistration.k8s.io/v1";
     let new = json!({"privileged": {"type": "boolean"}});

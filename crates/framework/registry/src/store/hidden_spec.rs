@@ -7,22 +7,46 @@ use std::sync::Arc;
 
 use apimachinery::{Map, Value, meta::Status, schema};
 
-use super::{Change, Registry, Write, field_manager};
+use super::{Change, Registry, Write, field_manager, metadata};
 use crate::{
     admission::{PartialVersions, WholeObjects},
-    resource::Converter,
+    resource::{Converter, WriteContext},
 };
+
+/// An object with the hidden part of its spec.
+struct Whole {
+    object: Value,
+    /// What is left of the stored spec, if the write removes hidden fields.
+    reduced_spec: Option<Value>,
+}
 
 impl Registry {
     /// Returns `new` with the whole spec of `stored`, or `None` if it is to be stored as it is. `old` is `stored` in the
     /// request's version. The conversion to the storage version prunes the result.
+    ///
+    /// # Errors
+    /// 422 if the write removes a hidden field that the storage version cannot do without.
     pub(super) fn with_hidden_spec(
         &self,
         write: &Write<'_>,
         change: &dyn Change,
         (new, old): (&Value, &Value),
         stored: &Value,
-    ) -> Option<Value> {
+    ) -> Result<Option<Value>, Status> {
+        let Some(whole) = self.whole_object(write, change, (new, old), stored) else { return Ok(None) };
+        if let Some(spec) = &whole.reduced_spec {
+            self.validate_removal(write, spec, stored)?;
+        }
+        Ok(Some(whole.object))
+    }
+
+    fn whole_object(
+        &self,
+        write: &Write<'_>,
+        change: &dyn Change,
+        (new, old): (&Value, &Value),
+        stored: &Value,
+    ) -> Option<Whole> {
         let row = write.row;
         let is_renamed = row.is_of_crd() && matches!(row.conversion, Some(Converter::Rule(_)));
         if !is_renamed || row.is_storage_version() || have_same_spec(stored, old) {
@@ -48,6 +72,7 @@ impl Registry {
             remove_nulls(&mut spec, patch.and_then(|patch| patch.get("spec")), old.get("spec"));
             spec
         };
+        let reduced_spec = (stored.get("spec") != Some(&spec)).then(|| spec.clone());
         let mut whole = new.clone();
         whole.set(&["spec"], spec);
         if gains_defaults {
@@ -55,7 +80,18 @@ impl Registry {
             schema::try_apply_defaults(&row.schema, &mut defaulted).ok()?;
             whole.set(&["spec"], defaulted.get("spec")?.clone());
         }
-        Some(whole)
+        Some(Whole { object: whole, reduced_spec })
+    }
+
+    /// Validates a removal as the same update in the storage version, since the request's version knows no rule for it.
+    fn validate_removal(&self, write: &Write<'_>, spec: &Value, stored: &Value) -> Result<(), Status> {
+        let mut reduced = stored.clone();
+        reduced.set(&["spec"], spec.clone());
+        schema::try_apply_defaults(&self.row.schema, &mut reduced).map_err(Status::request_entity_too_large)?;
+        let cx = WriteContext { version: &self.row.version, ..write.context(&self.settings) };
+        let mut errors = self.row.strategy.validate_update(&cx, &reduced, stored);
+        errors.retain(|error| !error.tolerated);
+        if errors.is_empty() { Ok(()) } else { Err(self.invalid(metadata::text(stored, "name"), errors)) }
     }
 }
 
@@ -66,9 +102,8 @@ fn remove_nulls(value: &mut Value, patch: Option<&Value>, shown: Option<&Value>)
         let shown = shown.and_then(|shown| shown.get(name));
         if below.is_null() && shown.is_none() {
             value.remove_at(&[name]);
-        } else if let Some(mut member) = value.get(name).cloned() {
-            remove_nulls(&mut member, Some(below), shown);
-            value.set(&[name], member);
+        } else if let Some(member) = below.as_object().and_then(|_| value.get_mut(name)) {
+            remove_nulls(member, Some(below), shown);
         }
     }
 }

@@ -276,7 +276,7 @@ impl Registry {
             to_store = step.complete(write, &to_store, Some(previous), mutated).await?;
             whole = self.show_completed(&mut new, &to_store, Some(&current.value))?;
         }
-        let with_hidden = self.with_hidden_spec(write, change, (&to_store, old), &current.value);
+        let with_hidden = self.with_hidden_spec(write, change, (&to_store, old), &current.value)?;
         if let Some(with_hidden) = &with_hidden {
             whole = Some(hidden_spec::for_admission(&new, with_hidden, &current.value)?);
         }
