@@ -18,6 +18,9 @@ pub(crate) const NON_STRUCTURAL: &str = "NonStructuralSchema";
 pub(crate) const API_APPROVED: &str = "KubernetesAPIApprovalPolicyConformant";
 /// `--migrate-custom-resources` has stored all objects in the storage version.
 pub(crate) const STORAGE_MIGRATED: &str = "StorageMigrated";
+/// An update has removed a conversion webhook. The record is in the status, which outlasts a PUT and which GitOps tools
+/// do not compare.
+pub(crate) const HAD_WEBHOOK: &str = "HadConversionWebhook";
 
 /// A condition without its timestamp.
 #[derive(Clone, Debug, PartialEq)]

@@ -10,8 +10,8 @@ mod view;
 mod warnings;
 
 pub(crate) use conditions::{
-    API_APPROVED, Condition, ESTABLISHED, NAMES_ACCEPTED, NON_STRUCTURAL, STORAGE_MIGRATED, TERMINATING, condition,
-    is_true, set_condition,
+    API_APPROVED, Condition, ESTABLISHED, HAD_WEBHOOK, NAMES_ACCEPTED, NON_STRUCTURAL, STORAGE_MIGRATED, TERMINATING,
+    condition, is_true, set_condition,
 };
 pub use row::row;
 pub(crate) use validate::{Approval, approval_of, approval_problem, has_bad_ca_bundle};

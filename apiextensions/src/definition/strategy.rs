@@ -11,7 +11,7 @@ use registry::resource::{Generation, KindTraits, Strategy, WriteContext};
 
 use super::{
     CLEANUP,
-    conditions::{Condition, TERMINATING, outdate_migration, set_condition},
+    conditions::{Condition, HAD_WEBHOOK, TERMINATING, outdate_migration, set_condition},
     upgrade, validate,
     view::Definition,
     warnings,
@@ -97,6 +97,7 @@ impl Strategy for DefinitionStrategy {
         if new.get("spec") != old.get("spec") {
             coerce_defaults(new);
             outdate_migration(new, Meta::of(old).generation());
+            note_removed_webhook(new, old);
         }
         note_storage_version(new);
     }
@@ -171,6 +172,14 @@ fn reset_status(definition: &mut Value) {
     let names = object! { "plural" => "", "kind" => "" };
     let status = object! { "conditions" => Value::Null, "acceptedNames" => names, "storedVersions" => Value::Null };
     definition.set(&["status"], status);
+}
+
+/// Records that objects may have fields that a webhook renamed, once the spec no longer tells.
+fn note_removed_webhook(new: &mut Value, old: &Value) {
+    if Definition(old).has_conversion_webhook() && !Definition(new).has_conversion_webhook() {
+        let message = "a conversion webhook may have renamed fields that managers of earlier versions applied";
+        set_condition(new, &Condition::new(HAD_WEBHOOK, true, "WebhookRemoved", message));
+    }
 }
 
 /// Records that objects may now be stored in the storage version.

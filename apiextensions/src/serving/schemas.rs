@@ -97,6 +97,13 @@ impl Schemas {
         std::str::from_utf8(&self.text.load().json).is_ok_and(|text| text.contains("x-kubernetes-validations"))
     }
 
+    /// Returns whether the CRD's latest state has a condition of this type.
+    pub(super) fn has_condition(&self, kind: &str) -> bool {
+        let text = self.text.load();
+        let conditions = scan::field(&text.json, &["status", "conditions"]).unwrap_or_default();
+        scan::items(conditions).any(|condition| scan::text(condition, &["type"]).as_deref() == Some(kind))
+    }
+
     /// Parses a version's schema.
     pub(super) fn parse(&self, version: &str) -> Schema {
         self.props(version).as_ref().map(structural::parse).unwrap_or_default()

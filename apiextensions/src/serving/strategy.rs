@@ -13,7 +13,7 @@ use super::{
     create_gate::{CreateGate, REFUSAL},
     schemas::{Schemas, preserving},
 };
-use crate::definition::{Definition, Version};
+use crate::definition::{Definition, HAD_WEBHOOK, Version};
 
 /// Creates the strategy for a CRD. Schemas are parsed on first use; versions with identical schemas share one.
 pub(super) fn of<'a>(
@@ -43,7 +43,9 @@ pub(super) fn of<'a>(
         rules
     };
     let versions = definition.versions().map(rules).collect();
-    Arc::new(CustomStrategy::new(versions, move || creates.is_closed().then_some(REFUSAL)))
+    let strategy = CustomStrategy::new(versions, move || creates.is_closed().then_some(REFUSAL));
+    let (has_webhook, source) = (definition.has_conversion_webhook(), schemas.clone());
+    Arc::new(strategy.with_webhook_record(move || has_webhook || source.has_condition(HAD_WEBHOOK)))
 }
 
 fn scale_paths(scale: &Value) -> ScalePaths {

@@ -30,6 +30,7 @@ pub struct CustomStrategy {
     versions: Vec<CustomVersion>,
     refuse_create: Box<dyn Fn() -> Option<&'static str> + Send + Sync>,
     conversions: Option<Arc<dyn Versions + Send + Sync>>,
+    has_had_webhook: Box<dyn Fn() -> bool + Send + Sync>,
 }
 
 /// The rules of one version.
@@ -90,7 +91,19 @@ impl CustomStrategy {
             allows_unconditional_update: false,
             ..KindTraits::PLAIN
         };
-        CustomStrategy { traits, versions, refuse_create: Box::new(refuse_create), conversions: None }
+        CustomStrategy {
+            traits,
+            versions,
+            refuse_create: Box::new(refuse_create),
+            conversions: None,
+            has_had_webhook: Box::new(|| false),
+        }
+    }
+
+    /// Sets what tells whether the CRD has a conversion webhook, or has had one.
+    #[must_use]
+    pub fn with_webhook_record(self, has_had_webhook: impl Fn() -> bool + Send + Sync + 'static) -> Self {
+        CustomStrategy { has_had_webhook: Box::new(has_had_webhook), ..self }
     }
 
     /// Sets the conversions that field management uses, instead of the rows'.
@@ -378,6 +391,10 @@ impl Strategy for CustomStrategy {
 
     fn versions(&self) -> Option<&dyn Versions> {
         Some(&**self.conversions.as_ref()?)
+    }
+
+    fn has_had_webhook(&self) -> bool {
+        (self.has_had_webhook)()
     }
 
     fn strategic_schema(&self, version: &str) -> Option<&Schema> {

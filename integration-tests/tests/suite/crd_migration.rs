@@ -734,15 +734,52 @@ fn reshaped(spec: &Value, is_up: bool) -> Value {
 
 #[test]
 fn removed_version_withdraws_or_refuses() {
-    withdraw_or_refuse(false);
+    withdraw_or_refuse(false, false);
 }
 
 #[test]
 fn renamed_field_may_stay_in_the_schema() {
-    withdraw_or_refuse(true);
+    withdraw_or_refuse(true, false);
 }
 
-fn withdraw_or_refuse(declares_old_name: bool) {
+#[test]
+fn removed_webhook_is_remembered() {
+    withdraw_or_refuse(false, true);
+}
+
+#[test]
+fn nothing_is_renamed_without_a_webhook() {
+    let (text, default) = (json!({"type": "string"}), |value: &str| json!({"type": "string", "default": value}));
+    let old = json!({"id": text, "dropped": text, "timeout": default("20s")});
+    let server = start_with(&old, &["--migrate-custom-resources=false"]);
+    store_in_v2(&server, &old, &json!({"id": text, "timeout": default("60s")}), None);
+    server.in_the_end("v2 is served", || server.request("GET", &path("v2", ""), None).status == 200);
+    assert_eq!(apply(&server, "v1", "a", "git", json!({"id": "1", "dropped": "x"})).status, 201);
+    remove_v1(&server, false);
+    let reply = apply(&server, "v2", "a", "git", json!({"id": "1"}));
+    assert_eq!(reply.json()["spec"], json!({"id": "1", "timeout": "20s"}), "{}", reply.text());
+    assert!(!server.request("GET", CRD, None).text().contains("HadConversionWebhook"));
+}
+
+/// Replaces the CRD as an operator does, with nothing of the stored one but its resourceVersion.
+fn remove_v1(server: &Server, removes_webhook: bool) {
+    let trimmed = json!({"status": {"storedVersions": ["v2"]}});
+    let mut stored = server.request("PATCH", &format!("{CRD}/status"), Some(&trimmed)).json();
+    let mut new = crd::definition("ws.a.test", "W", "Namespaced", &[stored["spec"]["versions"][1].take()]);
+    if !removes_webhook {
+        new["spec"]["conversion"] = stored["spec"]["conversion"].take();
+    }
+    for is_repeated in [false, true] {
+        new["metadata"]["resourceVersion"] = stored["metadata"]["resourceVersion"].take();
+        new["spec"]["versions"][0]["deprecated"] = is_repeated.into();
+        let reply = server.request("PUT", CRD, Some(&new));
+        assert_eq!(reply.status, 200, "{}", reply.text());
+        stored = reply.json();
+    }
+    server.in_the_end("v1 is gone", || server.request("GET", &path("v1", ""), None).status == 404);
+}
+
+fn withdraw_or_refuse(declares_old_name: bool, removes_webhook: bool) {
     let text = json!({"type": "string"});
     let disk = json!({"type": "object", "properties": {"size": text, "class": text}});
     let old = json!({"id": text, "colour": text, "weight": text, "disk": {"type": "array", "items": disk}});
@@ -760,10 +797,7 @@ fn withdraw_or_refuse(declares_old_name: bool) {
     }
     assert_eq!(apply(&server, "v1", "shared", "helm", json!({"weight": "2"})).status, 200);
     assert_eq!(apply(&server, "v1", "disk", "git", json!({"disk": [{"size": "1", "class": "ssd"}]})).status, 201);
-    let trimmed = json!({"status": {"storedVersions": ["v2"]}});
-    assert_eq!(server.request("PATCH", &format!("{CRD}/status"), Some(&trimmed)).status, 200);
-    change_versions(&server, |versions| drop(versions.remove(0)));
-    server.in_the_end("v1 is gone", || server.request("GET", &path("v1", ""), None).status == 404);
+    remove_v1(&server, removes_webhook);
 
     let applied = |name: &str, spec: Value| {
         let reply = apply(&server, "v2", name, "git", spec);

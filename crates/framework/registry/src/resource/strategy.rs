@@ -181,6 +181,11 @@ pub trait Strategy: Send + Sync {
         None
     }
 
+    /// Returns whether the kind's CRD has a conversion webhook, or is known to have had one.
+    fn has_had_webhook(&self) -> bool {
+        false
+    }
+
     /// Returns the schema by which a kind that is not built in takes strategic merge patches, if it does.
     fn strategic_schema(&self, _version: &str) -> Option<&Schema> {
         None

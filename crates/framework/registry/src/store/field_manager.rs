@@ -36,7 +36,8 @@ use crate::{
 #[derive(Default)]
 struct Siblings<'a> {
     rows: &'a [Resource],
-    is_of_crd: bool,
+    /// The storage version's row, if a CRD defines it.
+    of_crd: Option<&'a Resource>,
     answers: &'a [Answer],
     asked: RefCell<Option<Question>>,
 }
@@ -59,7 +60,8 @@ const MAX_QUESTIONS: usize = 64;
 
 impl<'a> Siblings<'a> {
     fn of(registry: &'a Registry, answers: &'a [Answer]) -> Self {
-        Siblings { rows: registry.versions(), is_of_crd: registry.row.is_of_crd(), answers, asked: RefCell::default() }
+        let of_crd = registry.row.is_of_crd().then_some(&*registry.row);
+        Siblings { rows: registry.versions(), of_crd, answers, asked: RefCell::default() }
     }
 
     fn row(&self, version: &str) -> Option<&Resource> {
@@ -73,7 +75,11 @@ impl Versions for Siblings<'_> {
     }
 
     fn is_of_crd(&self) -> bool {
-        self.is_of_crd
+        self.of_crd.is_some()
+    }
+
+    fn has_had_webhook(&self) -> bool {
+        self.of_crd.is_some_and(|row| row.strategy.has_had_webhook())
     }
 
     fn is_storage_version(&self, version: &str) -> bool {

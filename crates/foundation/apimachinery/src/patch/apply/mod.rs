@@ -76,6 +76,11 @@ pub trait Versions {
         false
     }
 
+    /// Returns whether a webhook converts the objects, or once did. Nothing else can rename a CRD's field.
+    fn has_had_webhook(&self) -> bool {
+        false
+    }
+
     /// Returns whether clients may still write in a version, so that [`MovedManagers`] leaves its entries there.
     fn has_clients(&self, _version: &str) -> bool {
         false

@@ -51,6 +51,9 @@ impl Updater<'_> {
     pub(super) fn check_renamed(&self, live: &Value, managers: &Managers, applier: &Entry) -> Result<(), Failure> {
         let last = managers.0.iter().find(|entry| entry.same_manager(applier));
         let Some(last) = last.filter(|last| self.is_removed(&last.version)) else { return Ok(()) };
+        if !self.versions.has_had_webhook() {
+            return Ok(());
+        }
         let lost = |entry: &Entry| size(&self.reset.filter(&self.absent(live, &entry.set)).0);
         let unowned = self.reset.filter(&self.unowned(live, managers));
         let (applied, omitted) = (unowned.intersection(&applier.set), unowned.difference(&applier.set));
