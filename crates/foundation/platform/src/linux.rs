@@ -32,9 +32,9 @@ pub fn clone_file(from: &File, to: &File) -> bool {
     rustix::fs::ioctl_ficlone(to, from).is_ok()
 }
 
-/// Gives the first `len` bytes of a file disk space, without writing them. May fail as unsupported.
-pub fn allocate(file: &File, len: u64) -> io::Result<()> {
-    Ok(fallocate(file, FallocateFlags::empty(), 0, len)?)
+/// Gives a range of a file disk space, without changing its content. May fail as unsupported.
+pub fn allocate(file: &File, range: Range<u64>) -> io::Result<()> {
+    Ok(fallocate(file, FallocateFlags::empty(), range.start, range.end - range.start)?)
 }
 
 /// Frees the disk space of a range of a file, which then reads as zeros. May fail as unsupported.

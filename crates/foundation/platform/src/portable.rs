@@ -27,7 +27,7 @@ pub(crate) fn clone_file(_from: &File, _to: &File) -> bool {
 }
 
 /// Fails as unsupported: macOS lacks `posix_fallocate`.
-pub fn allocate(_file: &File, _len: u64) -> io::Result<()> {
+pub fn allocate(_file: &File, _range: Range<u64>) -> io::Result<()> {
     Err(io::ErrorKind::Unsupported.into())
 }
 
@@ -71,7 +71,7 @@ mod tests {
     #[test]
     fn disk_space_is_left_alone() {
         let file = tempfile::tempfile().unwrap();
-        for outcome in [allocate(&file, 1), discard(&file, 0..1)] {
+        for outcome in [allocate(&file, 0..1), discard(&file, 0..1)] {
             assert_eq!(outcome.unwrap_err().kind(), io::ErrorKind::Unsupported);
         }
         assert!(!is_in_memory(Path::new("/")));

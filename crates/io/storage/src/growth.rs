@@ -31,11 +31,15 @@ impl Purpose {
     }
 }
 
-/// What a write asks of a full store. Later variants are refused sooner.
+/// What a write asks of a full store. Later variants are refused sooner. A bound that has no reserve, such as a budget
+/// of stored bytes, refuses only [`Demand::Growth`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Demand {
     /// It adds nothing, or the store could not be emptied without it. It passes as long as it can be written.
     Essential,
+    /// It adds nothing, but a client replaces a large object. That takes no stored bytes. It may take memory, since a cache
+    /// may hold only the old one compressed, and there it counts as [`Demand::Small`].
+    Rewrite,
     /// It adds at most [`HEADROOM`] bytes to an object. It passes until such writes have used up their reserve.
     Small,
     /// It creates an object, or adds more to one. A full store refuses it.
@@ -45,7 +49,9 @@ pub enum Demand {
 impl Demand {
     /// Judges a write by the bytes of its object before and after it. A deletion leaves 0.
     pub fn of(before: Option<u64>, after: u64, purpose: Purpose) -> Demand {
+        let is_large = after > (HEADROOM as u64).max(before.unwrap_or(0) / 2);
         match (before.map(|before| after.saturating_sub(before)), purpose) {
+            (Some(0), Purpose::Request) if is_large => Demand::Rewrite,
             // A mark may also convert the object, but it does so only once.
             (Some(0), _) | (Some(_), Purpose::Deletion) | (_, Purpose::Server) => Demand::Essential,
             (Some(added), Purpose::Request) if added <= HEADROOM as u64 => Demand::Small,
@@ -65,7 +71,11 @@ mod tests {
             (None, 1, Deletion, Growth),
             (None, 1 << 20, Server, Essential),
             (Some(1 << 20), 0, Request, Essential),
-            (Some(1 << 20), 1 << 20, Request, Essential),
+            (Some(4096), 4096, Request, Essential),
+            (Some(1 << 20), 1 << 19, Request, Essential),
+            (Some(1 << 20), 1 << 20, Request, Rewrite),
+            (Some(1 << 20), 1 << 20, Deletion, Essential),
+            (Some(1 << 20), (1 << 20) + 1, Request, Small),
             (Some(100), 101, Request, Small),
             (Some(100), 4196, Request, Small),
             (Some(100), 4197, Request, Growth),

@@ -115,12 +115,6 @@ fn fill_and_empty_disks(mount: fn() -> Small) {
         server.run();
         prepare(&server);
         let count = fill(&server, &sizes, "free some space");
-        // A manifest that does not fit must not keep the next start from becoming ready.
-        let manifests = tempfile::tempdir().expect("a directory");
-        let large = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "manifest"},
-            "data": {"a": "x".repeat(1_000_000)}});
-        fs::write(manifests.path().join("large.json"), large.to_string()).expect("written");
-        server.set_arguments(&[&format!("--manifests-dir={}", manifests.path().display())]);
         if has_rival {
             fs::write(disk.path("filler"), vec![1; 16 << 20]).expect_err("the disk is full");
         }
@@ -148,18 +142,23 @@ fn ext4_can_be_emptied_after_a_kill() {
     });
 }
 
-/// Fills a server on a machine of 256 MiB, with its data below `parent`.
-fn fill_and_empty_memory(parent: &Path) {
-    let mut server = Server::prepare();
+/// Makes the next start see a machine with this much memory.
+fn use_machine_of(server: &mut Server, mebibytes: u64) {
     let (meminfo, wrapper) = (server.dir().join("meminfo"), server.dir().join("on-small-machine"));
-    fs::write(&meminfo, "MemTotal: 262144 kB\n").expect("written");
+    fs::write(&meminfo, format!("MemTotal: {} kB\n", mebibytes << 10)).expect("written");
     let inner = format!("mount --bind {} /proc/meminfo && exec {} \"$@\"", meminfo.display(), binary().display());
     fs::write(&wrapper, format!("#!/bin/sh\nexec unshare --map-root-user --mount sh -c '{inner}' - \"$@\"\n"))
         .expect("written");
     fs::set_permissions(&wrapper, fs::Permissions::from_mode(0o755)).expect("executable");
+    server.set_binary(wrapper);
+}
+
+/// Fills a server on a machine of 256 MiB, with its data below `parent`.
+fn fill_and_empty_memory(parent: &Path) {
+    let mut server = Server::prepare();
+    use_machine_of(&mut server, 256);
     let folder = tempfile::tempdir_in(parent).expect("a folder");
     server.set_data(folder.path().join("data"));
-    server.set_binary(wrapper);
     server.set_env("GOMEMLIMIT", "16MiB");
     server.use_default_controllers();
     server.run();
@@ -184,4 +183,77 @@ fn full_memory_can_be_emptied_after_a_kill() {
 #[ignore = "needs user namespaces"]
 fn files_in_memory_count_against_its_limit() {
     fill_and_empty_memory(Path::new("/dev/shm"));
+}
+
+/// Restarts a server with less memory than it needs, so that it refuses every write that a full store may refuse.
+fn exhaust(server: &mut Server) {
+    server.kill();
+    use_machine_of(server, 8);
+    server.run();
+}
+
+fn assert_refused(server: &Server, path: &str, patch: &Value) {
+    let reply = server.request("PATCH", path, Some(patch));
+    assert!(reply.status == 503 && reply.text().contains("out of space"), "{path}: {}", reply.status);
+}
+
+#[test]
+#[ignore = "needs user namespaces"]
+fn exhausted_store_evicts_pods() {
+    let mut server = Server::prepare();
+    server.use_default_controllers();
+    server.run();
+    prepare(&server);
+    exhaust(&mut server);
+    let pod = format!("{PODS}/a");
+    assert_refused(&server, &pod, &json!({"metadata": {"labels": {"a": "b"}}}));
+    let eviction = json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": "a"}});
+    expect(&server, "POST", &format!("{pod}/eviction"), Some(eviction));
+    assert!(expect(&server, "GET", &pod, None)["metadata"]["deletionTimestamp"].is_string());
+}
+
+#[test]
+#[ignore = "needs user namespaces"]
+fn exhausted_store_takes_only_releases_that_add_little() {
+    let mut server = Server::prepare();
+    server.run();
+    let owner = server.made(CONFIGMAPS, json!({"metadata": {"name": "owner"}}));
+    let owners = json!([{"apiVersion": "v1", "kind": "ConfigMap", "name": "owner", "uid": owner["metadata"]["uid"]}]);
+    let cases = [("held", "finalizers"), ("owned", "ownerReferences"), ("deleted", "finalizers")];
+    for (name, _) in cases {
+        let metadata = json!({"name": name, "finalizers": ["a.io/a", "a.io/b"], "ownerReferences": owners});
+        server.made(CONFIGMAPS, json!({"metadata": metadata}));
+    }
+    expect(&server, "DELETE", &format!("{CONFIGMAPS}/deleted"), None);
+    exhaust(&mut server);
+    for (name, list) in cases {
+        let path = format!("{CONFIGMAPS}/{name}");
+        let rest = if list == "finalizers" { json!(["a.io/a"]) } else { json!([]) };
+        let release = |size: usize| json!({"metadata": {list: rest, "annotations": {"a": "x".repeat(size)}}});
+        assert_refused(&server, &path, &json!({"metadata": {"annotations": {"a": "x".repeat(1000)}}}));
+        assert_refused(&server, &path, &release(5000));
+        expect(&server, "PATCH", &path, Some(release(1000)));
+    }
+}
+
+#[test]
+#[ignore = "needs user namespaces"]
+fn exhausted_store_is_ready_without_its_manifests() {
+    let mut server = Server::prepare();
+    server.run();
+    let manifests = tempfile::tempdir().expect("a directory");
+    let manifest = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "manifest"}});
+    fs::write(manifests.path().join("a.json"), manifest.to_string()).expect("written");
+    server.set_arguments(&[&format!("--manifests-dir={}", manifests.path().display())]);
+    exhaust(&mut server);
+    // A start that waits for room tries twice a second for a minute. Later attempts back off to four a minute.
+    let attempts = || -> f64 {
+        let metrics = server.request("GET", "/metrics", None).text();
+        let refusals = metrics.lines().filter(|line| {
+            line.starts_with(r#"apiserver_request_total{code="503""#) && line.contains(r#"verb="APPLY""#)
+        });
+        refusals.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).sum()
+    };
+    server.in_the_end("a refused manifest", || attempts() > 0.0);
+    assert!(attempts() < 20.0, "{} attempts", attempts());
 }

@@ -14,7 +14,7 @@ use apimachinery::{
 use async_trait::async_trait;
 use audit::{Layer, Party};
 use bytes::Bytes;
-use storage::growth::Purpose;
+use storage::growth::{Demand, Purpose};
 use traces::Span;
 
 use super::{
@@ -318,7 +318,7 @@ impl Registry {
         held.writing();
         traces::event("Transaction prepared", |_| {});
         let put = Put { ttl: self.ttl(), ..Put::replacing(current.revision, stored.clone()) };
-        let purpose = if releases(&new, &current.value) { Purpose::Deletion } else { Purpose::current() };
+        let purpose = if releases(&new, &stored, current) { Purpose::Deletion } else { Purpose::current() };
         let answer = write.audit.timed(Layer::Storage, purpose.of(self.backend.put(self, subject, put))).await;
         held.answered(&answer);
         answer?.try_map(|committed| {
@@ -540,16 +540,26 @@ impl Registry {
     }
 }
 
-/// Returns whether an update removes a finalizer of an object that is being deleted, or changes only another's metadata
-/// and removes a finalizer or an owner. A full store could not be emptied without such updates.
-fn releases(new: &Value, old: &Value) -> bool {
-    let has_fewer = |list: &str| items(new, &["metadata", list]).len() < items(old, &["metadata", list]).len();
-    let mut members = new.as_object().into_iter().flat_map(|members| members.iter());
-    if metadata::is_deleting(old) {
-        return has_fewer("finalizers");
+/// Returns whether an update adds little, and removes a finalizer of an object that is being deleted, or changes only
+/// another's metadata and removes a finalizer or an owner. A full store could not be emptied without such updates.
+fn releases(new: &Value, stored: &Bytes, current: &Current) -> bool {
+    let old = &current.value;
+    let Some(old_metadata) = old.get("metadata") else { return false };
+    let has_fewer = |list: &str| {
+        let before = items(old_metadata, &[list]).len();
+        before > 0 && items(new, &["metadata", list]).len() < before
+    };
+    let drops_finalizer = has_fewer("finalizers");
+    if !drops_finalizer && !has_fewer("ownerReferences")
+        || Demand::of(Some(current.bytes.len() as u64), stored.len() as u64, Purpose::Request) == Demand::Growth
+    {
+        return false;
     }
-    (has_fewer("finalizers") || has_fewer("ownerReferences"))
-        && members.all(|(name, value)| name.as_str() == "metadata" || old.get(name) == Some(value))
+    if metadata::is_deleting(old) {
+        return drops_finalizer;
+    }
+    let mut members = new.as_object().into_iter().flat_map(|members| members.iter());
+    members.all(|(name, value)| name.as_str() == "metadata" || old.get(name) == Some(value))
 }
 
 /// Replaces the whole object (PUT).

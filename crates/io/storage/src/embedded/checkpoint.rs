@@ -101,14 +101,14 @@ impl Checkpoint {
         }
         let added: u64 = self.entries.values().map(|entry| disk_space::footprint(&entry.record())).sum();
         let rewritten = self.dropped.len() as u64 * disk_space::DROP;
-        let stored = shared.using_reserve(added + rewritten + disk_space::commit_overhead(shared), || {
-            let engine = shared.engine();
-            let database = engine.as_ref().ok_or_else(|| shared.trouble())?;
-            sound("store.redb", || self.store(database))
-        });
+        let stored = match shared.engine().as_ref() {
+            Some(database) => sound(DATABASE, || self.store(database)),
+            None => Err(shared.trouble()),
+        };
         match stored {
             Ok(freed) => {
-                shared.room.committed(added, 2 * freed + rewritten / 4);
+                shared.folder.reserve.fill();
+                shared.room.pages.committed(added, 2 * freed + rewritten / 4);
                 // Free these outside the lock.
                 let entries = shared.pending_mut().end_checkpoint();
                 shared.set_applied(self.upto);
@@ -415,7 +415,11 @@ impl Writer {
             }
             Err(error) => self.shared.troubles.set(Part::Database, error.clone()),
         }
-        self.trim_if_cramped(matches!(taken, Err(Error::NoSpace(_))));
+        if let Err(Error::NoSpace(_)) = taken {
+            self.trim_after_failure();
+        } else {
+            self.tend_free_pages();
+        }
         taken.map(drop)
     }
 

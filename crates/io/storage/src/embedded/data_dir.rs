@@ -25,6 +25,7 @@ use super::{
     index::Index,
     integrity,
     journal::{self, Files},
+    reserve::Reserve,
     snapshot::KEPT,
 };
 use crate::{Error, Revision};
@@ -43,6 +44,7 @@ pub(crate) const FIRST: Revision = 1;
 pub(crate) struct Folder {
     pub(crate) dir: PathBuf,
     pub(crate) files: Arc<dyn FileSystem>,
+    pub(crate) reserve: Arc<Reserve>,
     /// Whether a power loss could undo a rename of the database file; see [`Self::sync`].
     unsynced: AtomicBool,
     /// Database writes that may not be on disk yet.
@@ -100,13 +102,15 @@ impl Folder {
         }
         // An earlier run may have ended between a rename and its sync.
         let (unsynced, lock) = (AtomicBool::new(true), Mutex::new(Some(lock)));
-        Ok(Folder { dir: dir.into(), files, unsynced, unsynced_database: Mutex::default(), lock })
+        let reserve = Reserve::new(dir, files.clone());
+        Ok(Folder { dir: dir.into(), files, reserve, unsynced, unsynced_database: Mutex::default(), lock })
     }
 
     /// Uses a directory without its lock, through a file system that changes nothing.
     pub(crate) fn unlocked(dir: &Path, files: Arc<dyn FileSystem>) -> Folder {
         let (unsynced, lock) = (AtomicBool::new(false), Mutex::new(None));
-        Folder { dir: dir.into(), files, unsynced, unsynced_database: Mutex::default(), lock }
+        let reserve = Reserve::new(dir, files.clone());
+        Folder { dir: dir.into(), files, reserve, unsynced, unsynced_database: Mutex::default(), lock }
     }
 
     /// Unlocks the directory.
@@ -146,7 +150,7 @@ impl Folder {
         } else {
             integrity::verify(&*self.files, &path)?;
         }
-        let database = open_database(&*self.files, &path, cache, &self.unsynced_database())?;
+        let database = self.open_database(&path, cache, &self.unsynced_database())?;
         let loaded = load(&database)?;
         let journal = match loaded.state.journal {
             Some(number) => Files::open(&self.dir, &*self.files, number)?,
@@ -161,6 +165,11 @@ impl Folder {
             }
         }
         Ok(Opened { database, loaded, journal })
+    }
+
+    /// Opens a file that is or becomes the database, and so may use the reserve.
+    pub(crate) fn open_database(&self, path: &Path, cache: usize, unsynced: &Arc<Unsynced>) -> Result<Database, Error> {
+        open_database(self.reserve.open_database_file(path), path, cache, unsynced)
     }
 
     /// Creates a journal for a database that has none, and returns its ID. It continues after `revision`, which is

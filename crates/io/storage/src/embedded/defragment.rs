@@ -3,7 +3,7 @@
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
     path::{Path, PathBuf},
-    sync::{Arc, atomic::Ordering::Relaxed},
+    sync::Arc,
 };
 
 use redb::{Database, ReadTransaction, ReadableTable};
@@ -111,7 +111,7 @@ fn copy_closely(shared: &Shared) -> Result<Copied, Error> {
     let path = dir.join(COPY);
     let mut upto = copy_all(&**files, &shared.begin_read()?, &path)?;
     while shared.applied() > upto + CLOSE {
-        let copy = open_database(&**files, &path, 4 << 20, &Arc::default())?;
+        let copy = open_database(files.open(&path), &path, 4 << 20, &Arc::default())?;
         let before = upto;
         upto = copy_after(&shared.begin_read()?, &copy, upto, || disk_space::check_copy(&**files, dir, 0))?;
         copy.close().map_err(failed)?;
@@ -131,7 +131,7 @@ impl Copied {
         match self.take_over(shared) {
             Ok(()) => {
                 shared.troubles.clear(Part::Copy);
-                shared.room.untrimmable.store(0, Relaxed);
+                shared.room.pages.forget();
             }
             Err(error) => give_up(shared, &error),
         }
@@ -143,7 +143,7 @@ impl Copied {
 
     fn take_over(self, shared: &Shared) -> Result<(), Error> {
         let unsynced = Arc::default();
-        let copy = open_database(&*shared.folder.files, &self.path, shared.options.cache, &unsynced)?;
+        let copy = shared.folder.open_database(&self.path, shared.options.cache, &unsynced)?;
         let read = shared.begin_read()?;
         copy_after(&read, &copy, self.upto, || Ok(()))?;
         copy_state(&read, &copy)?;

@@ -135,13 +135,13 @@ impl StorageBackend for Tracked {
 
 /// Opens an existing database file after persisting its unsynced writes.
 pub(crate) fn open_database(
-    files: &dyn FileSystem,
+    file: io::Result<Box<dyn StorageBackend>>,
     path: &Path,
     cache: usize,
     unsynced: &Arc<Unsynced>,
 ) -> Result<Database, Error> {
     let open = || {
-        let file = files.open(path)?;
+        let file = file?;
         unsynced.mend(&*file)?;
         Ok(file)
     };

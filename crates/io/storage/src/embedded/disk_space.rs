@@ -1,15 +1,19 @@
 //! Counts the disk space that writes need and that the store has, so the engine rarely encounters a full disk.
 //!
-//! Only the file system's free space counts. The engine's file is sparse, and the engine may well choose a hole over a
-//! free page that has disk space, so its free pages count once they are [trimmed](super::trim).
+//! The engine's file is sparse, and the engine may well choose a hole over a free page that has disk space. So only a few
+//! [free pages](super::free_pages) count, and the others once they are [trimmed](super::trim).
 
-use std::{path::Path, sync::atomic::Ordering::Relaxed};
+use std::path::Path;
 
-use super::{Shared, files::FileSystem, format::Record, pages::PAGE};
+use super::{Shared, files::FileSystem, format::Record, free_pages::KEPT, pages::PAGE};
 use crate::{Error, growth::Demand};
 
 /// The space that growth and copies leave for other writes, in bytes.
 pub(crate) const RESERVE: u64 = 8 << 20;
+/// The space that the store leaves for the other files of a start when it sets room aside, in bytes.
+pub(crate) const SPARED: u64 = 1 << 20;
+/// The free space below which the database holds room for its next commits, in bytes.
+const SHORT: u64 = 256 << 20;
 /// A commit's overhead in bytes: the pages on the paths to its values, and the engine's own records.
 const COMMIT: u64 = 1 << 20;
 /// The space that dropping one record may need until it is committed: a new leaf in each table, and part of a branch.
@@ -33,15 +37,21 @@ fn padded(bytes: u64) -> u64 {
 }
 
 /// Returns a commit's overhead, in bytes. It includes a map of the file's pages.
-pub(crate) fn commit_overhead(shared: &Shared) -> u64 {
+fn commit_overhead(shared: &Shared) -> u64 {
     COMMIT + shared.index().stored / 2048
 }
 
-/// Returns the bytes that are left once the journal is checkpointed, with the reserve. If the file system does not tell,
-/// a write must find out.
+/// Returns whether the disk may soon be full.
+pub(crate) fn is_short(files: &dyn FileSystem, dir: &Path) -> bool {
+    files.free(dir).is_ok_and(|free| free < SHORT)
+}
+
+/// Returns the bytes that are left once the journal is checkpointed, with the reserve and the kept pages. If the file
+/// system does not tell, a write must find out.
 pub(crate) fn available(shared: &Shared) -> u64 {
     let Ok(free) = shared.folder.files.free(&shared.folder.dir) else { return u64::MAX };
-    let own = shared.room.reserved.load(Relaxed) + shared.room.untrimmable.load(Relaxed);
+    let pages = shared.room.pages.known().min(shared.room.pages.kept(free));
+    let own = shared.folder.reserve.held().saturating_add(pages);
     let pending = shared.memtable().bytes();
     free.saturating_add(own).saturating_sub(pending + commit_overhead(shared))
 }
@@ -49,10 +59,10 @@ pub(crate) fn available(shared: &Shared) -> u64 {
 /// Returns the bytes that a write must leave.
 pub(crate) fn floor(demand: Demand) -> u64 {
     match demand {
-        Demand::Growth => RESERVE,
+        Demand::Growth => RESERVE + KEPT,
         Demand::Small => RESERVE / 2,
         // Deletions take the rest.
-        Demand::Essential => RESERVE / 8,
+        Demand::Essential | Demand::Rewrite => RESERVE / 8,
     }
 }
 

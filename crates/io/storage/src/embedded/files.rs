@@ -50,8 +50,9 @@ pub trait FileSystem: Send + Sync + 'static {
     /// Returns the free space on a directory's disk, in bytes. Fails as unsupported if the disk has no size.
     fn free(&self, dir: &Path) -> io::Result<u64>;
 
-    /// Gives the first `len` bytes of an owner-only file disk space, creating it if needed. May fail as unsupported.
-    fn allocate(&self, _path: &Path, _len: u64) -> io::Result<()> {
+    /// Gives these ranges of an owner-only file disk space, in order, and keeps their content. Creates or extends the
+    /// file if needed. May fail as unsupported.
+    fn allocate(&self, _path: &Path, _ranges: &[Range<u64>]) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
     }
 
@@ -129,8 +130,9 @@ impl FileSystem for LocalFiles {
         Ok(found.f_bavail.saturating_mul(found.f_frsize))
     }
 
-    fn allocate(&self, path: &Path, len: u64) -> io::Result<()> {
-        platform::allocate(&OpenOptions::new().write(true).create(true).truncate(false).mode(0o600).open(path)?, len)
+    fn allocate(&self, path: &Path, ranges: &[Range<u64>]) -> io::Result<()> {
+        let file = OpenOptions::new().write(true).create(true).truncate(false).mode(0o600).open(path)?;
+        ranges.iter().try_for_each(|range| platform::allocate(&file, range.clone()))
     }
 
     fn discard(&self, path: &Path, ranges: &[Range<u64>]) -> io::Result<()> {

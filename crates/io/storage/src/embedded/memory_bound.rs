@@ -64,7 +64,8 @@ impl Sample {
     pub(crate) fn takes(&self, demand: Demand, bytes: u64) -> bool {
         match demand {
             Demand::Growth => self.report().used + bytes <= self.report().bound,
-            Demand::Small | Demand::Essential => {
+            Demand::Essential => true,
+            Demand::Small | Demand::Rewrite => {
                 self.resident + self.written + bytes <= self.limit - headroom(self.limit) * 3 / 8
             }
         }

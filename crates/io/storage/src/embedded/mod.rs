@@ -18,6 +18,7 @@ mod disk_space;
 mod files;
 mod format;
 mod frame;
+mod free_pages;
 mod frozen;
 mod gaps;
 mod group;
@@ -42,6 +43,7 @@ mod reserve;
 mod restore;
 mod room;
 mod salvage;
+mod shared;
 mod shipping;
 mod skew;
 mod snapshot;
@@ -63,9 +65,8 @@ use std::{
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
+use parking_lot::RwLock;
 use platform::memory::ProcessMemory;
-use redb::{Database, ReadTransaction, ReadableDatabase};
 use tokio::sync::{Notify, oneshot, watch};
 
 use self::{
@@ -73,17 +74,14 @@ use self::{
     batch::{Change, Write},
     checkpoint::Checkpoints,
     clock::Clock,
-    damage::Damage,
-    data_dir::{DATABASE, Folder, Opened, read_state},
+    data_dir::{DATABASE, Folder, Opened},
     delivery::Deliveries,
-    disk::{Unsynced, close, failed, open_database},
-    index::Index,
     memtable::Memtable,
     queue::Queue,
     request::Request,
     room::Room,
-    skew::Corrections,
-    trouble::{Part, Troubles},
+    shared::Shared,
+    trouble::Troubles,
     writer::Writer,
 };
 pub use self::{
@@ -139,6 +137,8 @@ pub struct EmbeddedOptions {
     pub files: Arc<dyn FileSystem>,
     /// Measures the process, if it caches every value. The store then refuses to outgrow the memory limit.
     pub memory: Option<fn() -> Option<ProcessMemory>>,
+    /// Whether a continuous backup will call [`Embedded::read_log`]. A full store then keeps its history until it has.
+    pub is_shipped: bool,
 }
 
 impl Default for EmbeddedOptions {
@@ -155,6 +155,7 @@ impl Default for EmbeddedOptions {
             key_prefix: String::new(),
             files: Arc::new(LocalFiles),
             memory: None,
+            is_shipped: false,
         }
     }
 }
@@ -172,39 +173,6 @@ impl fmt::Debug for EmbeddedOptions {
 /// The embedded store.
 pub struct Embedded {
     shared: Arc<Shared>,
-}
-
-/// State shared by the writer, readers and callers.
-struct Shared {
-    options: EmbeddedOptions,
-    folder: Folder,
-    index: RwLock<Index>,
-    /// Writes that are acknowledged, or about to be, but not yet in the database.
-    memtable: RwLock<Memtable>,
-    /// The revision up to which the database is complete.
-    applied: AtomicU64,
-    /// The database, or `None` between a failure and reopening, and after shutdown.
-    engine: RwLock<Option<Database>>,
-    queue: Queue<Request>,
-    /// The revision delivered to all sinks.
-    delivered: AtomicU64,
-    /// Notified when `delivered` advances.
-    delivery_done: Notify,
-    /// Whether a restore has reached some sinks and not others.
-    restoring: AtomicBool,
-    restore_gate: RestoreGate,
-    /// The number of times the database has been replaced.
-    replaced: AtomicU64,
-    /// Whether forks must leave out deleted data, and so cannot share blocks.
-    scrubs_forks: AtomicBool,
-    damage: Arc<Damage>,
-    clock: Clock,
-    corrections: Corrections,
-    room: Room,
-    /// The current failures.
-    troubles: Troubles,
-    /// The fatal error that stopped the store.
-    ended: watch::Sender<Option<Error>>,
 }
 
 impl Embedded {
@@ -260,6 +228,7 @@ impl Embedded {
             loaded.index.mark_uncached();
         }
         let corrections = skew::correct(&mut loaded, &database, &memtable, &clock)?;
+        let room = Room::new(&folder.dir, if options.is_shipped { loaded.index.oldest } else { 0 });
         let shared = Arc::new(Shared {
             scrubs_forks: AtomicBool::new(false),
             damage: Arc::default(),
@@ -275,7 +244,7 @@ impl Embedded {
             applied: AtomicU64::new(applied),
             engine: RwLock::new(Some(database)),
             queue: Queue::new(),
-            room: Room::new(&folder.dir),
+            room,
             troubles: Troubles::default(),
             ended: watch::Sender::new(None),
             options,
@@ -312,157 +281,6 @@ impl Drop for Embedded {
 async fn blocking<T: Send + 'static>(act: impl FnOnce() -> Result<T, Error> + Send + 'static) -> Result<T, Error> {
     let done = tokio::task::spawn_blocking(act).await;
     done.unwrap_or_else(|error| Err(Error::Unavailable(format!("a storage task failed: {error}"))))
-}
-
-impl Shared {
-    /// Returns the most severe current fault. A full disk is none while it can be read, or nobody could reach the store
-    /// to empty it.
-    fn health(&self) -> Result<(), Error> {
-        match self.troubles.worst() {
-            None => Ok(()),
-            Some((Part::Journal | Part::Database, Error::NoSpace(_))) if self.engine().is_some() => Ok(()),
-            Some((_, error)) => Err(error),
-        }
-    }
-
-    fn index(&self) -> RwLockReadGuard<'_, Index> {
-        self.index.read()
-    }
-
-    fn index_mut(&self) -> RwLockWriteGuard<'_, Index> {
-        self.index.write()
-    }
-
-    fn engine(&self) -> RwLockReadGuard<'_, Option<Database>> {
-        self.engine.read()
-    }
-
-    fn memtable(&self) -> RwLockReadGuard<'_, Memtable> {
-        self.memtable.read()
-    }
-
-    fn pending_mut(&self) -> RwLockWriteGuard<'_, Memtable> {
-        self.memtable.write()
-    }
-
-    fn applied(&self) -> Revision {
-        self.applied.load(Ordering::Acquire)
-    }
-
-    fn set_applied(&self, revision: Revision) {
-        self.applied.store(revision, Ordering::Release);
-    }
-
-    fn key(&self, key: &str) -> Arc<str> {
-        self.index().key(key).unwrap_or_else(|| Arc::from(key))
-    }
-
-    fn begin_read(&self) -> Result<ReadTransaction, Error> {
-        match self.engine().as_ref() {
-            Some(database) => database.begin_read().map_err(failed),
-            None => Err(self.trouble()),
-        }
-    }
-
-    /// Runs a read, restarting it if the database was replaced meanwhile, which closes the old one.
-    fn reading<T>(&self, mut read: impl FnMut() -> Result<T, Error>) -> Result<T, Error> {
-        loop {
-            let before = self.replaced.load(Ordering::Acquire);
-            let done = read();
-            if done.is_ok() || self.replaced.load(Ordering::Acquire) == before {
-                return done;
-            }
-        }
-    }
-
-    /// Fails if the store is closed.
-    fn open(&self) -> Result<(), Error> {
-        match self.queue.is_closed() {
-            true => Err(Error::Closed),
-            false => Ok(()),
-        }
-    }
-
-    fn delivered(&self) -> Revision {
-        self.delivered.load(Ordering::Acquire)
-    }
-
-    fn deliver(&self, revision: Revision) {
-        self.delivered.store(revision, Ordering::Release);
-        self.delivery_done.notify_waiters();
-    }
-
-    /// Returns the error that currently prevents reads or writes.
-    fn trouble(&self) -> Error {
-        self.troubles.worst().map_or(Error::Closed, |(_, error)| error)
-    }
-
-    fn database_path(&self) -> PathBuf {
-        self.folder.dir.join(DATABASE)
-    }
-
-    /// Reopens the engine, blocking reads meanwhile.
-    fn reopen(&self) -> Result<(), Error> {
-        self.reopen_into(&mut self.engine.write(), || ())
-    }
-
-    fn reopen_into(&self, engine: &mut Option<Database>, while_closed: impl FnOnce()) -> Result<(), Error> {
-        self.replaced.fetch_add(1, Ordering::AcqRel);
-        close(engine.take());
-        while_closed();
-        let (folder, cache) = (&self.folder, self.options.cache);
-        let opened = open_database(&*folder.files, &self.database_path(), cache, &folder.unsynced_database());
-        let judged = opened.and_then(|database| {
-            let applied = read_state(&database.begin_read().map_err(failed)?)?.applied;
-            match applied >= self.applied() {
-                true => Ok(database),
-                false => Err(Error::Corrupt(format!("{DATABASE} has lost the writes after revision {applied}"))),
-            }
-        });
-        match judged {
-            Ok(database) => {
-                *engine = Some(database);
-                Ok(())
-            }
-            Err(error) => {
-                let error = damage::with_advice(error);
-                tracing::error!(%error, "failed to reopen the database; check the disk, or restore a backup");
-                self.troubles.set(Part::Database, error.clone());
-                Err(error)
-            }
-        }
-    }
-
-    /// Switches to a copy of the database, whose file replaces the current one. This is not durable until
-    /// [`Folder::sync`] succeeds. After an error, continues with whichever file has the name, since both are complete
-    /// up to the last checkpoint.
-    fn replace(&self, copy: Database, unsynced: Arc<Unsynced>, path: &Path) -> Result<(), Error> {
-        let mut engine = self.engine.write();
-        match self.folder.put_in_place(path) {
-            Ok(()) => {
-                self.replaced.fetch_add(1, Ordering::AcqRel);
-                let old = engine.replace(copy);
-                self.folder.set_unsynced_database(unsynced);
-                // Closing the old file frees its blocks, which reads and writes need not wait for.
-                drop(engine);
-                close(old);
-                Ok(())
-            }
-            Err(error) => {
-                close(Some(copy));
-                self.folder.unsynced_database().add(&unsynced);
-                self.reopen_into(&mut engine, || ())?;
-                Err(error)
-            }
-        }
-    }
-
-    /// Closes the engine and unlocks the directory.
-    fn release(&self) {
-        self.troubles.set_first(Part::Store, Error::Closed);
-        close(self.engine.write().take());
-        self.folder.release();
-    }
 }
 
 #[async_trait]

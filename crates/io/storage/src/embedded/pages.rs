@@ -24,6 +24,10 @@ const OPEN: u8 = 2;
 const TWO_PHASE_COMMIT: u8 = 4;
 /// The offsets and values of the page size, and of the header and data pages per region.
 const GEOMETRY: [(usize, usize); 3] = [(12, PAGE), (16, 0), (20, 1 << 20)];
+/// The offsets of the number of full regions, and of the pages after them.
+const LAYOUT: [usize; 2] = [24, 28];
+/// The size of a full region, in bytes.
+pub(crate) const REGION: u64 = (PAGE as u64) << 20;
 /// The offsets and the size of the commit slots. Each ends with its checksum.
 const SLOTS: [usize; 2] = [64, 192];
 const SLOT: usize = 128;
@@ -56,6 +60,12 @@ impl Header {
             len: 0,
         };
         is_intact.then(|| [(1, 8), (2, 40)].map(catalog))
+    }
+
+    /// Returns the bytes after the header from which the engine takes its pages. The file may be longer.
+    pub(crate) fn capacity(&self) -> u64 {
+        let [regions, pages] = LAYOUT.map(|at| u32_at(&self.0, at).unwrap_or(0) as u64);
+        (regions * REGION).saturating_add(pages * PAGE as u64)
     }
 
     fn slot(&self) -> &[u8] {

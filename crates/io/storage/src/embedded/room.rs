@@ -1,56 +1,33 @@
 //! Decides whether the disk and the memory have room for a write, by the rule in [`crate::growth`].
 
-use std::{
-    path::Path,
-    sync::atomic::{AtomicU64, Ordering::Relaxed},
-};
+use std::{path::Path, sync::atomic::AtomicU64};
 
 use super::{
     Shared,
     batch::{Batch, Change, Write},
     disk_space::{self, RESERVE},
     format::{Lifetime, Record},
+    free_pages::FreePages,
     index::{Index, Size},
     memory_bound::{self, Sample, Sampler},
 };
 use crate::{
-    Error, Expect, StoreMemory,
+    Error, Expect, Revision, StoreMemory,
     growth::{Demand, Purpose},
-    limits::{HEADROOM, MAX_VALUE},
+    limits::MAX_VALUE,
 };
 
-/// What the store knows of its room. Sizes are in bytes.
+/// What the store knows of its room.
 pub(crate) struct Room {
-    /// The disk space that the reserve's file holds.
-    pub(crate) reserved: AtomicU64,
-    /// An estimate of the pages that commits have freed since the last trim.
-    pub(crate) loose: AtomicU64,
-    /// The free pages that the file system could not take back.
-    pub(crate) untrimmable: AtomicU64,
+    pub(crate) pages: FreePages,
     pub(crate) memory: Sampler,
     /// The revision up to which a continuous backup has read the log, or 0 without one.
     pub(crate) shipped: AtomicU64,
 }
 
 impl Room {
-    pub(crate) fn new(dir: &Path) -> Room {
-        // An earlier run may have left any number of free pages.
-        let loose = AtomicU64::new(RESERVE);
-        Room {
-            reserved: AtomicU64::new(0),
-            loose,
-            untrimmable: AtomicU64::new(0),
-            memory: Sampler::new(dir),
-            shipped: AtomicU64::new(0),
-        }
-    }
-
-    /// Records a commit, with the bytes that it may have taken and freed.
-    pub(crate) fn committed(&self, taken: u64, freed: u64) {
-        // The old copies of the pages on its paths.
-        const PATHS: u64 = 64 << 10;
-        self.loose.fetch_add(freed + PATHS, Relaxed);
-        self.untrimmable.store(self.untrimmable.load(Relaxed).saturating_sub(taken), Relaxed);
+    pub(crate) fn new(dir: &Path, shipped: Revision) -> Room {
+        Room { pages: FreePages::new(), memory: Sampler::new(dir), shipped: AtomicU64::new(shipped) }
     }
 }
 
@@ -60,15 +37,12 @@ pub(crate) struct Need {
     pub(crate) demand: Demand,
     pub(crate) disk: u64,
     pub(crate) memory: u64,
-    /// Whether a client replaces a large object. The cache may hold the old one compressed, so a value of the same size
-    /// can take far more memory.
-    pub(crate) may_expand: bool,
 }
 
 impl Need {
     /// Returns the need of new objects.
     pub(crate) fn growth(disk: u64, memory: u64) -> Need {
-        Need { demand: Demand::Growth, disk, memory, may_expand: false }
+        Need { demand: Demand::Growth, disk, memory }
     }
 
     /// Returns the most that writes may need, without looking up their keys.
@@ -93,12 +67,11 @@ impl Need {
             // Its conflict is the better answer.
             return tally.need(Demand::Essential);
         }
-        let need = tally.need(Demand::of(index.size(&write.key), tally.largest, *purpose));
-        let is_large = tally.largest > (HEADROOM as u64).max(tally.before.bytes / 2);
-        if is_large && *purpose == Purpose::Request {
-            return Need { memory: memory_bound::estimate(tally.after), may_expand: true, ..need };
+        match Demand::of(index.size(&write.key), tally.largest, *purpose) {
+            Demand::Essential => tally.need(Demand::Essential),
+            // What it replaces may be compressed, and frees little.
+            demand => Need { demand, disk: tally.disk, memory: memory_bound::estimate(tally.after) },
         }
-        need
     }
 
     /// Returns what a batch needs that is written whole or not at all.
@@ -128,7 +101,7 @@ impl Tally {
 
     fn need(&self, demand: Demand) -> Need {
         let memory = memory_bound::estimate(self.after).saturating_sub(memory_bound::estimate(self.before));
-        Need { demand, disk: self.disk, memory, may_expand: false }
+        Need { demand, disk: self.disk, memory }
     }
 
     fn of_group(&self) -> Need {
@@ -171,7 +144,7 @@ impl Shared {
         if disk_space::available(self) < need.disk + disk_space::floor(need.demand) {
             return Some(Shortage::Disk);
         }
-        if need.demand == Demand::Essential && !need.may_expand {
+        if need.demand == Demand::Essential {
             return None;
         }
         self.memory().filter(|sample| !sample.takes(need.demand, need.memory)).map(Shortage::Memory)

@@ -30,6 +30,7 @@ impl Embedded {
     pub fn read_log(&self, mut after: Revision, visit: &mut dyn FnMut(LogEntry<'_>) -> bool) -> Result<(), Error> {
         let shared = &self.shared;
         shared.open()?;
+        let mut shipped = after;
         shared.reading(|| {
             let ((), newest, view) = shared.consult(|index| index.check_watchable(after))?;
             let (values, mut outcome) = (Values::open(&view)?, Ok(()));
@@ -41,16 +42,21 @@ impl Embedded {
                 let value = (!record.delete).then(|| values.value(revision)?.ok_or_else(missing));
                 let Ok(value) = value.transpose().map_err(|error| outcome = Err(error)) else { return false };
                 after = revision;
-                visit(LogEntry {
+                let goes_on = visit(LogEntry {
                     revision,
                     time: shared.time(revision, record.written),
                     create_revision: record.create_revision,
                     ttl: record.lifetime.map_or(0, |lifetime| lifetime.ttl.max(1)),
                     key: record.key,
                     value: value.as_deref(),
-                })
+                });
+                // A visitor that stops may not have taken this entry.
+                if goes_on {
+                    shipped = revision;
+                }
+                goes_on
             })?;
-            shared.room.shipped.store(after, Relaxed);
+            shared.room.shipped.store(shipped, Relaxed);
             outcome
         })
     }

@@ -99,7 +99,8 @@ impl Writer {
 
     /// Checkpoints the journal's contents at startup. A full disk does not prevent reads.
     pub(crate) fn begin(&mut self) -> Result<(), Error> {
-        self.shared.open_reserve();
+        self.shared.folder.reserve.fill();
+        self.keep_free_pages();
         match self.shared.folder.sync().and_then(|()| self.checkpoint_all()) {
             Err(error @ (Error::NoSpace(_) | Error::Unavailable(_))) => {
                 tracing::error!(

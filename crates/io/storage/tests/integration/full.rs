@@ -110,6 +110,15 @@ impl Checked {
         has_room
     }
 
+    /// Creates a key. One batch waits only so long for room, which a busy machine may need.
+    async fn create_in_the_end(&mut self, size: usize) {
+        let mut attempts = 0;
+        while !self.create(&[size]).await {
+            attempts += 1;
+            assert!(attempts < 10, "creates are still refused");
+        }
+    }
+
     async fn grow(&mut self, number: u64, added: usize) -> Result<(), Error> {
         let (revision, size) = self.model[&number];
         let written = self.store.put(&key(number), value(number, size + added), Expect::Revision(revision), None).await;
@@ -212,12 +221,7 @@ async fn fill_and_empty(disk: &Disk, seed: u64) {
             disk.fill();
         }
     }
-    // One batch waits only so long for room, which a busy machine may need.
-    let mut attempts = 0;
-    while !checked.create(&again[..1]).await {
-        attempts += 1;
-        assert!(attempts < 10, "creates are still refused");
-    }
+    checked.create_in_the_end(again[0]).await;
     checked.verify().await;
     checked.store.close().await;
     checked.store = Embedded::open(&disk.path("store"), EmbeddedOptions::default()).unwrap();
@@ -243,6 +247,63 @@ async fn a_full_disk_can_be_emptied_on_tmpfs() {
 async fn ext4_can_be_emptied() {
     for seed in seeds() {
         fill_and_empty(&Disk::ext4(40 * MIB), seed).await;
+    }
+}
+
+/// Empties a store beside a program that writes without a pause, and so takes whatever the store gives up.
+async fn empty_beside_a_log(disk: &Disk, seed: u64) {
+    let mut random = StdRng::seed_from_u64(seed);
+    let size = SIZES[seed as usize % SIZES.len()];
+    println!("seed {seed}: {size}");
+    let options = EmbeddedOptions { checkpoint_after: Duration::from_millis(20), ..EmbeddedOptions::default() };
+    let mut checked = Checked::open(&disk.path("store"), options.clone());
+    let writers = (200_000 / size).clamp(1, 64);
+    while checked.model.len() * size.max(2000) < 8 << 20 {
+        assert!(checked.create(&vec![size; writers]).await);
+    }
+    let mut log = File::create(disk.path("log")).unwrap();
+    disk.fill();
+    let is_running = Arc::new(());
+    let running = Arc::downgrade(&is_running);
+    let rival = std::thread::spawn(move || {
+        while running.strong_count() > 0 {
+            if log.write_all(&[1; 1 << 16]).is_err() {
+                std::thread::yield_now();
+            }
+        }
+    });
+    let mut numbers: Vec<u64> = checked.model.keys().copied().collect();
+    numbers.shuffle(&mut random);
+    for third in numbers.chunks(numbers.len().div_ceil(3)) {
+        for some in third.chunks(writers) {
+            // Other clients go on, and may be refused.
+            checked.create(&[1000]).await;
+            let _ = checked.grow(some[0], 10).await;
+            checked.delete(some, true).await;
+        }
+        checked.store.close().await;
+        checked.store = Embedded::open(&disk.path("store"), options.clone()).unwrap();
+        checked.verify().await;
+        assert!(!checked.store.status().is_failing);
+    }
+    checked.store.close().await;
+    drop(is_running);
+    rival.join().unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "mounts a file system; `make test-extended` runs it in a user namespace"]
+async fn a_full_disk_can_be_emptied_beside_a_log() {
+    for seed in seeds().step_by(3) {
+        empty_beside_a_log(&Disk::tmpfs(64 * MIB), seed).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root for a loop device; `make full-disks` runs it"]
+async fn ext4_can_be_emptied_beside_a_log() {
+    for seed in seeds().skip(2).step_by(3) {
+        empty_beside_a_log(&Disk::ext4(64 * MIB), seed).await;
     }
 }
 
@@ -278,6 +339,9 @@ async fn a_full_disk_right_after_a_write_keeps_the_store_readable() {
         let mut checked = Checked::open(&disk.path("store"), options);
         assert!(checked.create(&[40_000; 30]).await);
         if !has_reserve {
+            // As if the disk had been ample until now, and the database had set no room aside.
+            let mut dig = Command::new("fallocate");
+            run(dig.args(["--punch-hole", "--offset=256KiB", "--length=1GiB"]).arg(disk.path("store/store.redb")));
             fs::remove_file(disk.path("store/store.reserve")).unwrap();
         }
         disk.fill();
@@ -320,6 +384,34 @@ async fn a_full_disk_keeps_the_log_until_it_is_shipped() {
     ship(&checked, 1);
     assert!(checked.create(&[500_000]).await);
     checked.store.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "mounts a file system; `make test-extended` runs it in a user namespace"]
+async fn a_full_disk_drops_expired_history_once_it_is_shipped() {
+    for is_shipped in [false, true] {
+        let disk = Disk::tmpfs(40 * MIB);
+        let hour = Duration::from_secs(3600);
+        let options = EmbeddedOptions { history: 2 * hour, compaction_interval: hour, ..EmbeddedOptions::default() };
+        let mut checked = Checked::open(&disk.path("store"), options.clone());
+        while checked.create(&[500_000]).await {}
+        checked.delete(&Vec::from_iter(0..20), false).await;
+        checked.store.close().await;
+        let wall_clock = Some(std::time::SystemTime::now() + hour);
+        let options = EmbeddedOptions { history: hour / 2, wall_clock, is_shipped, ..options };
+        checked.store = Embedded::open(&disk.path("store"), options).unwrap();
+        if is_shipped {
+            assert!(!checked.create(&[500_000]).await);
+            // A backup that resumes first checks whether its place is still there.
+            checked.store.read_log(1, &mut |_| false).unwrap();
+            assert!(!checked.create(&[500_000]).await);
+            assert_eq!(checked.store.compacted_revision().await.unwrap(), 1);
+            checked.store.read_log(1, &mut |_| true).unwrap();
+        }
+        checked.create_in_the_end(500_000).await;
+        checked.verify().await;
+        checked.store.close().await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

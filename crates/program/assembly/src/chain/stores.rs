@@ -75,6 +75,7 @@ impl Stores {
             from_snapshot: storage.from_snapshot.clone(),
             key_prefix: format!("{}/", storage.prefix.trim_end_matches('/')),
             memory: Some(platform::memory::measure),
+            is_shipped: config.backups.continuous.is_some(),
             ..embedded::EmbeddedOptions::default()
         };
         if is_disposable {

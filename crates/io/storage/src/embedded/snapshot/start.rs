@@ -15,7 +15,7 @@ use crate::{
         EmbeddedOptions,
         checkpoint::Checkpoint,
         data_dir::{COPY, DATABASE, Folder, Loaded, Opened, load},
-        disk::{failed, io_failed, open_database},
+        disk::{failed, io_failed},
         disk_space,
         format::VERSION,
         gaps,
@@ -104,7 +104,7 @@ impl Folder {
             let to = files.create(copy).map_err(tell)?;
             saved.part.pieces(body, |at, piece| to.write(at, piece)).map_err(tell)?;
         }
-        let database = open_database(files, copy, cache, &self.unsynced_database())?;
+        let database = self.open_database(copy, cache, &self.unsynced_database())?;
         if let Some((rows, state)) = stream {
             tables::fill(&database, &state, |insert| rows.each(|row| insert(row).map(|()| true)))?;
         }

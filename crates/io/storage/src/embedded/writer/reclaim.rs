@@ -9,18 +9,18 @@ use super::Writer;
 use crate::{
     Error, Revision,
     embedded::{
+        Shared,
         batch::{Batch, Change, Write},
         data_dir::DATABASE,
         disk::sound,
         disk_space::{self, RESERVE},
+        free_pages::{KEPT, WORTH_A_TRIM},
         repack::{CHUNK_BYTES, repack},
         room::{Need, Shortage},
     },
     growth::Demand,
 };
 
-/// The free pages that are worth reopening the database, in bytes.
-const WORTH_A_TRIM: u64 = RESERVE / 16;
 /// The history that is worth an early compaction, in bytes. Less stays, for continue tokens and for the
 /// continuous backup.
 const WORTH_A_COMPACTION: u64 = RESERVE / 8;
@@ -112,13 +112,9 @@ impl Writer {
     }
 
     fn admit(&mut self, need: Need, begun: Instant) -> Result<(), Error> {
-        // Reclaiming needs room itself, so essential writes do not put it off until they would be refused.
-        let wanted = Need { demand: need.demand.max(Demand::Small), ..need };
-        if let Some(shortage) = self.shared.shortage(wanted) {
-            let is_urgent =
-                need.demand == Demand::Essential && !need.may_expand && self.shared.shortage(need).is_some();
+        if let Some(shortage) = self.shared.shortage(wanted(need)) {
             // A failure is reported through the store's health, and leaves the shortage.
-            let _ = self.reclaim(wanted, shortage, begun, is_urgent);
+            let _ = self.reclaim(need, shortage, begun);
             if let Some(shortage) = self.shared.shortage(need) {
                 return Err(self.shared.refusal(shortage));
             }
@@ -128,27 +124,31 @@ impl Writer {
     }
 
     /// Frees space until there is enough, by the least costly means that is left.
-    fn reclaim(&mut self, need: Need, shortage: Shortage, begun: Instant, is_urgent: bool) -> Result<(), Error> {
+    fn reclaim(&mut self, need: Need, shortage: Shortage, begun: Instant) -> Result<(), Error> {
         let is_in_files = matches!(shortage, Shortage::Disk) || self.shared.room.memory.has_files_in_memory;
+        let has_compacted = self.compact_expired();
         if !is_in_files {
             // The checkpoints free the memory soon.
             if self.may_compact_early(need.demand, shortage, is_in_files) {
-                self.compact_early(is_urgent);
+                self.compact_early(need);
             }
             return Ok(());
         }
         // What is pending counts at its most, and is worth settling first.
-        if self.shared.memtable().bytes() >= WORTH_A_TRIM || self.checkpoints.is_busy() {
+        if has_compacted || self.shared.memtable().bytes() >= WORTH_A_TRIM || self.checkpoints.is_busy() {
             self.checkpoint_all()?;
         }
-        let ample = Need { disk: need.disk + MARGIN, memory: need.memory + MARGIN, ..need };
+        let wanted = wanted(need);
+        let ample = Need { disk: wanted.disk + MARGIN, memory: wanted.memory + MARGIN, ..wanted };
         let deadline = begun + if need.demand == Demand::Growth { GROWTH_WAIT } else { OTHER_WAIT };
         while self.checkpoints.is_idle() && Instant::now() < deadline && self.shared.shortage(ample).is_some() {
-            if self.has_loose_pages() && self.shared.trim() {
+            if self.shared.room.pages.loose() >= WORTH_A_TRIM {
+                self.shared.count_free_pages(KEPT);
+            } else if self.trim_surplus() {
                 self.shared.room.memory.forget();
             } else if self.shared.index().has_garbage() {
                 self.wait_for_checkpoint()?;
-            } else if self.may_compact_early(need.demand, shortage, is_in_files) && self.compact_early(is_urgent) {
+            } else if self.may_compact_early(need.demand, shortage, is_in_files) && self.compact_early(need) {
                 // Only what is in the database can be dropped from it.
                 self.checkpoint_all()?;
             } else if !self.repack_next()? {
@@ -158,20 +158,66 @@ impl Writer {
         Ok(())
     }
 
-    fn has_loose_pages(&self) -> bool {
-        self.shared.room.loose.load(Relaxed) >= WORTH_A_TRIM
+    /// Trims the free pages that do not count as room. Returns whether there were enough to try.
+    fn trim_surplus(&self) -> bool {
+        let Shared { folder, room, .. } = &*self.shared;
+        let kept = room.pages.kept(folder.files.free(&folder.dir).unwrap_or(u64::MAX));
+        room.pages.known().saturating_sub(kept) >= WORTH_A_TRIM && self.shared.trim(kept)
     }
 
-    /// Trims the database after a checkpoint, if the next may lack space, or if the store only seems to be full.
-    pub(crate) fn trim_if_cramped(&mut self, has_failed: bool) {
-        if !self.checkpoints.is_idle() || !self.has_loose_pages() {
+    /// Renews the room in the database's file, if the disk is short and commits may have taken much of it.
+    pub(super) fn keep_free_pages(&self) {
+        let Shared { folder, room, .. } = &*self.shared;
+        let is_low = room.pages.known() < KEPT * 3 / 4 && room.pages.loose() >= WORTH_A_TRIM;
+        if is_low && disk_space::is_short(&*folder.files, &folder.dir) {
+            self.shared.count_free_pages(KEPT);
+        }
+    }
+
+    /// Makes room after a checkpoint, if the next may lack it, or if the store only seems to be full.
+    pub(crate) fn tend_free_pages(&self) {
+        if self.checkpoints.is_busy() {
             return;
         }
-        let is_much = self.shared.room.loose.load(Relaxed) >= RESERVE / 2;
-        let wanted = if is_much { RESERVE + MARGIN } else { disk_space::floor(Demand::Small) };
-        if has_failed || disk_space::available(&self.shared) < wanted {
-            self.shared.trim();
+        self.keep_free_pages();
+        let pages = &self.shared.room.pages;
+        let is_much = pages.loose() + pages.known().saturating_sub(KEPT) >= RESERVE / 2;
+        let (demand, margin) = if is_much { (Demand::Growth, MARGIN) } else { (Demand::Small, 0) };
+        let is_cramped = || disk_space::available(&self.shared) < disk_space::floor(demand) + margin;
+        if pages.loose() >= WORTH_A_TRIM && is_cramped() {
+            self.shared.count_free_pages(KEPT);
         }
+        if self.checkpoints.is_idle() && pages.known() > KEPT && is_cramped() {
+            self.trim_surplus();
+        }
+    }
+
+    /// Trims all free pages after a checkpoint has found no space, since the engine has passed them over.
+    pub(crate) fn trim_after_failure(&self) {
+        let pages = &self.shared.room.pages;
+        if self.checkpoints.is_idle() && pages.loose().saturating_add(pages.known()) >= WORTH_A_TRIM {
+            self.shared.trim(0);
+        }
+    }
+
+    /// Compacts the history that is older than was asked for, ahead of the timer. Returns whether there was any.
+    fn compact_expired(&mut self) -> bool {
+        let options = &self.shared.options;
+        if options.compaction_interval.is_zero() || options.history.is_zero() {
+            return false;
+        }
+        // An error means that less history is retained, or that the disk is currently unreadable.
+        let Ok(expired) = self.shared.revision_before(options.history) else { return false };
+        let target = expired.min(self.shipped());
+        let oldest = self.shared.index().oldest;
+        target > oldest && self.compact(target).is_ok()
+    }
+
+    /// Returns the revision up to which no continuous backup needs the log. One that loses its place needs a new base,
+    /// for which a full disk has no room.
+    fn shipped(&self) -> Revision {
+        let shipped = self.shared.room.shipped.load(Relaxed);
+        if shipped >= self.shared.index().oldest.max(1) { shipped } else { Revision::MAX }
     }
 
     fn may_compact_early(&self, demand: Demand, shortage: Shortage, is_in_files: bool) -> bool {
@@ -186,15 +232,17 @@ impl Writer {
                 && !index.has_garbage()
     }
 
-    /// Compacts the older half of the revisions. Returns whether there were any. Unless it `is_urgent`, it spares what a
-    /// continuous backup has yet to read, since that would need a new base, for which a full disk has no room.
-    fn compact_early(&mut self, is_urgent: bool) -> bool {
+    /// Compacts the older half of the revisions. Returns whether there were any. It spares what a continuous backup has
+    /// yet to read, unless an essential write would be refused.
+    fn compact_early(&mut self, need: Need) -> bool {
         let (oldest, newest) = {
             let index = self.shared.index();
             (index.oldest, index.revision)
         };
-        let shipped = Some(self.shared.room.shipped.load(Relaxed)).filter(|at| !is_urgent && *at >= oldest.max(1));
-        let target = (oldest + newest.saturating_sub(oldest).div_ceil(2)).min(shipped.unwrap_or(newest));
+        let mut target = oldest + newest.saturating_sub(oldest).div_ceil(2);
+        if need.demand != Demand::Essential || self.shared.shortage(need).is_none() {
+            target = target.min(self.shipped());
+        }
         if target <= oldest {
             return false;
         }
@@ -207,7 +255,8 @@ impl Writer {
     /// Repacks the next records. Returns whether there were any, and room to do it.
     fn repack_next(&mut self) -> Result<bool, Error> {
         let shared = &self.shared;
-        let Some(from) = self.reclaiming.repack_from.take_if(|_| disk_space::available(shared) >= CHUNK_BYTES) else {
+        let has_room = disk_space::available(shared) >= CHUNK_BYTES;
+        let Some(from) = self.reclaiming.repack_from.take_if(|_| has_room) else {
             return Ok(false);
         };
         let commit = || {
@@ -215,17 +264,26 @@ impl Writer {
             let database = engine.as_ref().ok_or_else(|| shared.trouble())?;
             sound(DATABASE, || repack(database, from))
         };
-        let bytes = CHUNK_BYTES + disk_space::commit_overhead(shared);
-        let repacked = shared.using_reserve(bytes, commit).inspect_err(|error| {
+        let repacked = commit().inspect_err(|error| {
             tracing::warn!(%error, "cannot repack the database, reopening it; check the disk and its free space");
             // This reports its own failures.
             let _ = shared.reopen();
         })?;
         if repacked.replaced > 0 {
-            shared.room.committed(repacked.replaced, repacked.replaced);
+            shared.folder.reserve.fill();
+            shared.room.pages.committed(repacked.replaced, repacked.replaced);
         }
         self.reclaiming.repack_from = repacked.next;
         Ok(true)
+    }
+}
+
+/// Returns the room that a write asks for. Reclaiming needs room itself, and another program may take what the reserve
+/// lends, so it begins when the database's own room runs out.
+fn wanted(need: Need) -> Need {
+    match need.demand {
+        Demand::Growth => need,
+        _ => Need { demand: Demand::Small, disk: need.disk + KEPT, ..need },
     }
 }
 
