@@ -17,6 +17,8 @@ use crate::{StoreMemory, growth::Demand, usage};
 /// A measurement is renewed at this age, or after writes of this many bytes.
 const SAMPLE_AGE: Duration = Duration::from_millis(100);
 const SAMPLE_BYTES: u64 = 1 << 20;
+/// The age at which it is renewed while half of the bound is free. A measurement costs as much as several writes.
+const ROOMY_SAMPLE_AGE: Duration = Duration::from_secs(10);
 /// The memory of an object beside its bytes, in the store's index and in its cache.
 const OBJECT: u64 = 1536;
 
@@ -71,6 +73,11 @@ impl Sample {
         }
     }
 
+    fn is_recent(&self) -> bool {
+        let StoreMemory { used, bound, .. } = self.report();
+        self.written < SAMPLE_BYTES && self.at.elapsed() < if used < bound / 2 { ROOMY_SAMPLE_AGE } else { SAMPLE_AGE }
+    }
+
     /// Returns whether this much history is worth an early compaction.
     pub(crate) fn is_burdened_by(&self, history: u64) -> bool {
         history >= headroom(self.limit) / 8
@@ -98,12 +105,13 @@ impl Sampler {
 impl Shared {
     /// Returns a recent measurement, if the store has a bound.
     pub(crate) fn memory(&self) -> Option<Sample> {
-        let measure = self.options.memory?;
         let last = *self.room.memory.last.lock();
-        if last.is_some_and(|last| last.at.elapsed() < SAMPLE_AGE && last.written < SAMPLE_BYTES) {
-            return last;
-        }
-        let sample = self.sample(measure()?);
+        last.filter(Sample::is_recent).or_else(|| self.measure_memory())
+    }
+
+    /// Measures now, if the store has a bound.
+    pub(crate) fn measure_memory(&self) -> Option<Sample> {
+        let sample = self.sample(self.options.memory?()?);
         *self.room.memory.last.lock() = Some(sample);
         let StoreMemory { used, bound, .. } = sample.report();
         if used > bound - bound / 8 {

@@ -400,7 +400,7 @@ impl Store for Embedded {
             is_failing: self.shared.troubles.worst().is_some(),
             has_unsized_disk: free.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::Unsupported),
             free_bytes: free.ok(),
-            memory: self.shared.memory().map(|sample| sample.report()),
+            memory: self.shared.measure_memory().map(|sample| sample.report()),
             full: self.shared.fullness().map(|error| error.to_string()),
             ..Default::default()
         }
