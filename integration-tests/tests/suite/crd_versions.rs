@@ -328,6 +328,44 @@ fn policies_see_the_hidden_spec_that_is_kept() {
 }
 
 #[test]
+fn policies_see_no_hidden_field_that_the_storage_version_drops() {
+    const ADMISSION: &str = "/apis/admissionregistration.k8s.io/v1";
+    let version = |name: &str, fields: &[&str], storage: bool| {
+        let mut fields: Value = fields.iter().map(|field| (*field, json!({"type": "string"}))).collect();
+        fields["items"] = json!({"type": "array", "items": {"type": "object", "properties": fields}});
+        let mut version = version_with(name, fields);
+        version["storage"] = json!(storage);
+        version
+    };
+    let versions = |moved: bool| {
+        let v1 = version("v1", &["shown", "kept", "dropped"], !moved);
+        [v1, version("v2", &["kept"], moved), version("v3", &["shown"], false)]
+    };
+    let server = start_with(&versions(false));
+    let mut spec = json!({"shown": "s", "kept": "k", "dropped": "d"});
+    spec["items"] = json!([spec]);
+    create(&server, "v1", "a", spec);
+    let unprotected = json!({"annotations": {"kube-apiserver/protect-objects": "false"}});
+    let change = json!({"metadata": unprotected, "spec": {"versions": versions(true)}});
+    assert_eq!(server.request("PATCH", &format!("{DEFINITIONS}/maps.{GROUP}"), Some(&change)).status, 200);
+
+    let rule = json!({"apiGroups": [GROUP], "apiVersions": ["v1"], "resources": ["maps"], "operations": ["UPDATE"]});
+    let message = "[object.spec, object.spec.items[0], oldObject.spec].map(it, \
+        (has(it.shown) ? it.shown : '') + (has(it.kept) ? it.kept : '') + (has(it.dropped) ? it.dropped : '')).join(' ')";
+    let validation = json!({"expression": "false", "messageExpression": message});
+    let policy = json!({"matchConstraints": {"resourceRules": [rule]}, "validations": [validation]});
+    let binding = json!({"policyName": "p", "validationActions": ["Deny"]});
+    for (plural, spec) in [("validatingadmissionpolicies", policy), ("validatingadmissionpolicybindings", binding)] {
+        server.made(&format!("{ADMISSION}/{plural}"), json!({"metadata": {"name": "p"}, "spec": spec}));
+    }
+    let label = json!({"metadata": {"labels": {"env": "prod"}}});
+    server.in_the_end("the policy sees only the hidden fields that are kept", || {
+        let reply = server.request("PATCH", &format!("{}?dryRun=All", path("v3", "a")), Some(&label));
+        reply.text().contains("denied request: sk sk skd")
+    });
+}
+
+#[test]
 fn applied_field_that_its_version_hides_is_a_change() {
     let open = json!({"limits": {"type": "object"}});
     let declared = json!({"limits": {"type": "object", "properties": {"cpu": {"type": "string"}}}});

@@ -80,6 +80,12 @@ impl Registry {
             schema::try_apply_defaults(&row.schema, &mut defaulted).ok()?;
             whole.set(&["spec"], defaulted.get("spec")?.clone());
         }
+        // An object of an earlier storage version may have hidden fields that will not be stored. No policy may count on them.
+        let mut storable = whole.clone();
+        schema::prune_converted(&self.row.schema, &mut storable);
+        if let Some(spec) = whole.get_mut("spec") {
+            retain_members_of(spec, [storable.get("spec"), visible.get("spec")]);
+        }
         Some(Whole { object: whole, reduced_spec })
     }
 
@@ -104,6 +110,23 @@ fn remove_nulls(value: &mut Value, patch: Option<&Value>, shown: Option<&Value>)
             value.remove_at(&[name]);
         } else if let Some(member) = below.as_object().and_then(|_| value.get_mut(name)) {
             remove_nulls(member, Some(below), shown);
+        }
+    }
+}
+
+/// Removes the members, at any depth, that neither of two pruned copies of a value has.
+fn retain_members_of(value: &mut Value, copies: [Option<&Value>; 2]) {
+    if copies.contains(&Some(&*value)) {
+        return;
+    }
+    if let Some(members) = value.as_object_mut() {
+        members.retain(|name, _| copies.iter().flatten().any(|copy| copy.get(name).is_some()));
+        for (name, member) in members.iter_mut() {
+            retain_members_of(member, copies.map(|copy| copy?.get(name)));
+        }
+    } else if let Some(items) = value.as_array_mut() {
+        for (index, item) in items.iter_mut().enumerate() {
+            retain_members_of(item, copies.map(|copy| copy?.as_array()?.get(index)));
         }
     }
 }
