@@ -84,6 +84,9 @@ def compare(arguments: argparse.Namespace, directory: Path) -> bool:
     version = arguments.emulated_version or release
     flags = [*PROFILES[arguments.profile], *arguments.flag]
     go = [str(arguments.go.resolve()), *flags, *([f"--emulated-version={version}"] if version != release else [])]
+    if ACCESS in arguments.families and release in ("1.33", "1.34"):
+        # This server lacks that alpha gate, which excuses pods in a user namespace.
+        go.append("--feature-gates=UserNamespacesPodSecurityStandards=false")
     ours = None if arguments.go_against_go else [str(arguments.server.resolve()), *flags]
     if ours and version != NEWEST:
         ours.append(f"--emulated-version={version}")

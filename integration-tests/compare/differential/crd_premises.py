@@ -24,6 +24,7 @@ TYPES: dict[str, tuple[type, ...]] = {
     "int-or-string": (int, float, str),
 }
 _EFFECT = re.compile(r": (?P<count>\d+) of (?P<total>\d+) objects? (?P<what>.*?) \(such as (?:\S+/)?(?P<name>[^:)]+)")
+_TOLD = re.compile(r'(?P<start>.*: (?P<variable>object|oldObject): apiVersion=\S+/(?P<version>\w+);)(?P<fields>.*)"')
 
 
 def has_unfit_number(given: Input, difference: Difference) -> bool:
@@ -75,7 +76,7 @@ def is_untypable(given: Input, _: Difference) -> bool:
 def is_converted_directly(given: Input, difference: Difference) -> bool:
     """The request has a third version, and our text is that of the earlier object without the detour through it."""
     schemas, stored, asked = _schemas(given.definition), _version(given.before), given.version
-    storage = next(it["name"] for it in given.definition["spec"]["versions"] if it["storage"])
+    storage = _storage(given.definition)
     if asked in (stored, storage):
         return False
     read = _converted(given.definition, _as_read(schemas[stored], given.before), storage)
@@ -112,22 +113,88 @@ def keeps_managers(given: Input, difference: Difference) -> bool:
 
 def is_hidden_in_unchanged_spec(given: Input, difference: Difference) -> bool:
     """No webhook converts, the write's version shows the same spec as before, and our text is the stored one."""
-    schemas = _schemas(given.definition)
-    storage = next(it["name"] for it in given.definition["spec"]["versions"] if it["storage"])
-    if not given.before or _has_webhook(given) or given.version == storage:
+    if not _keeps_spec(given, given.stored_by_go):
         return False
-    read = _as_read(schemas[_version(given.before)], given.before)
+    parent, _, name = difference.place.partition(".")[2].replace("[]", "[*]").rpartition(".")
+    return difference.ours in [as_text(it.get(name, NOTHING)) for it in _holds([_kept(given, "object")], parent)]
+
+
+def is_hidden_from_webhook(given: Input, difference: Difference) -> bool:
+    """A validating webhook of another version gets the stored value of a field that an unchanged spec hides."""
+    variable, _, field = difference.place.removeprefix("review.").replace("[]", "[*]").partition(".")
+    if all(_version(it) == given.version for it in _validated(given)) or not _hides(given, field):
+        return False
+    parent, _, name = field.rpartition(".")
+    return difference.ours in [as_text(it.get(name, NOTHING)) for it in _holds([_kept(given, variable)], parent)]
+
+
+def is_hidden_from_policy(given: Input, difference: Difference) -> bool:
+    """A policy of another version differs only in telling the stored values of what an unchanged spec hides."""
+    ours, go = (_TOLD.fullmatch(it) for it in (difference.ours, difference.go))
+    if not (ours and go) or ours["start"] != go["start"] or ours["version"] == given.version:
+        return False
+    ours_told, go_told = ({it.partition("=")[0]: it for it in told["fields"].split(";")} for told in (ours, go))
+    fields = [it.strip() for it in ours_told | go_told if ours_told.get(it) != go_told.get(it)]
+    if not all(_hides(given, it) and (ours["variable"] == "oldObject" or it.startswith("spec.")) for it in fields):
+        return False
+    kept = _kept(given, ours["variable"])
+    return all(ours_told.get(f" {it}") == _told(kept, it) for it in fields)
+
+
+def _told(value: Json, field: str) -> str | None:
+    """Returns what the policy that tells what it sees says about a field."""
+    found = at(value, tuple(field.split(".")))
+    if found is NOTHING or found is None:
+        return None
+    return f" {field}" if isinstance(found, dict | list) else f" {field}={found}"
+
+
+def _storage(crd: Json) -> str:
+    return str(next(it["name"] for it in crd["spec"]["versions"] if it["storage"]))
+
+
+def _kept(given: Input, variable: str) -> Json:
+    """Returns the stored object as it is read, and for the new `object` only what the storage version has of it."""
+    read: Json = _as_read(_schemas(given.definition)[_version(given.before)], given.before)
+    return _converted(given.definition, read, _storage(given.definition)) if variable == "object" else read
+
+
+def _keeps_spec(given: Input, written: Any) -> bool:
+    """No webhook converts, and the request's version shows the same spec of `written` as of the stored object."""
+    schemas, storage = _schemas(given.definition), _storage(given.definition)
+    if not (given.before and written) or _has_webhook(given) or given.version == storage:
+        return False
     # The request's version adds its defaults to both.
     old, new = (
         _as_read(schemas[given.version], _converted(given.definition, it, given.version)).get("spec", {})
-        for it in (read, given.stored_by_go)
+        for it in (_kept(given, "oldObject"), written)
     )
     # Those that the storage version lacks are not stored.
-    if _as_read(_below(schemas[storage], "spec"), old) != _as_read(_below(schemas[storage], "spec"), new):
+    return bool(_as_read(_below(schemas[storage], "spec"), old) == _as_read(_below(schemas[storage], "spec"), new))
+
+
+def _validated(given: Input) -> list[Json]:
+    """Returns the new objects that the Go server sent to validating webhooks."""
+    return [it["object"] for name, it in given.calls if name.startswith("validating") and it.get("object")]
+
+
+def _hides(given: Input, field: str) -> bool:
+    """The request's version lacks a field, and the Go server admits an object in which it shows the same spec."""
+    if not (given.before and _prunes(_schemas(given.definition)[given.version], field, [given.before])):
         return False
-    parent, _, name = difference.place.partition(".")[2].replace("[]", "[*]").rpartition(".")
-    kept = _holds([_converted(given.definition, read, storage)], parent)
-    return difference.ours in [as_text(it.get(name, NOTHING)) for it in kept]
+    # The Go server's answer comes last. If that is a refusal, only the request is left, which may be a part.
+    written = (_validated(given) or given.requested)[-1]
+    if at(written, ("metadata", "uid")) is NOTHING:
+        written = _merged(_kept(given, "oldObject"), written)
+    return _keeps_spec(given, written)
+
+
+def _merged(value: Any, patch: Any) -> Any:
+    if not isinstance(patch, dict):
+        return patch
+    members = value if isinstance(value, dict) else {}
+    merged = members | {name: _merged(members.get(name), it) for name, it in patch.items()}
+    return {name: it for name, it in merged.items() if patch.get(name, NOTHING) is not None}
 
 
 def _has_webhook(given: Input) -> bool:
@@ -189,7 +256,7 @@ def _converted(crd: Json, value: Json, version: str) -> Json:
 
 
 def _as_read(schema: Json, value: Any) -> Any:
-    """Prunes and defaults a value. The metadata of a resource stays as it is."""
+    """Prunes and defaults a value. Its metadata stays as it is, but an embedded resource's loses `unknown`."""
     if isinstance(value, list):
         return [_as_read(_below(schema, "*"), it) for it in value]
     if not (schema and isinstance(value, dict)):
@@ -202,6 +269,8 @@ def _as_read(schema: Json, value: Any) -> Any:
             is_kept = name in ("apiVersion", "kind", "metadata") or schema.get("x-kubernetes-preserve-unknown-fields")
         if is_kept:
             read[name] = member
+    if schema.get("x-kubernetes-embedded-resource") and isinstance(read.get("metadata"), dict):
+        read["metadata"] = {name: it for name, it in read["metadata"].items() if name != "unknown"}
     return {name: _as_read(_below(schema, name), it) for name, it in read.items()}
 
 

@@ -7,7 +7,7 @@ from typing import Any
 
 from testbed.difference import Difference, walk
 
-from . import combination_premises, crd_premises
+from . import apply_premises, combination_premises, crd_premises
 from .edits import NOTHING, at
 from .inputs import Input, nodes
 
@@ -133,7 +133,18 @@ PREMISES: dict[str, Premise] = {
     "a manager's version has another schema": crd_premises.has_narrower_manager,
     "the managers are the stored ones, of another schema": crd_premises.keeps_managers,
     "ours is the stored value, which the request's version hides": crd_premises.is_hidden_in_unchanged_spec,
+    "a validating webhook gets the stored value of a hidden field": crd_premises.is_hidden_from_webhook,
+    "a policy tells the stored values of hidden fields": crd_premises.is_hidden_from_policy,
     "the apply names a field that a webhook converts": combination_premises.applies_converted_field,
+    "that webhook denies the apply": apply_premises.is_denied_later,
+    "pruning leaves a webhook no metadata": apply_premises.prunes_all_metadata,
+    "the apply has that embedded metadata": apply_premises.applies_unknown_metadata,
+    "that manager owns the converted field": apply_premises.conflicts_over_converted_field,
+    "the Go server ignores a change of the spec": apply_premises.is_ignored_by_go,
+    "the apply has that status": apply_premises.shows_ignored_status,
+    "the storage version lacks the applied status": apply_premises.applies_unstored_status,
+    "the apply adds a zero that had these owners": apply_premises.adds_owned_zero,
+    "the apply empties metadata that had these owners": apply_premises.empties_owned_metadata,
     "a manager used that version": crd_premises.has_named_manager,
     "the start time only gains a fraction": _adds_fraction,
     "the managers own only metadata that the request lacks": _drops_all_owned_metadata,

@@ -216,7 +216,9 @@ class Session:
     def _closest_refusal(self, exchange: Exchange) -> Answer:
         """Asks the Go server again while its error differs, since it reports the first fault in a map's order."""
         step, ours, server = exchange.step, exchange.ours, self._pair.servers[1]
-        if step.method != "PATCH" or not {ours.status, exchange.go.status} <= {400, 403, 500} or self.has_stalled:
+        # Only the cases that read the store have mutating policies, which walk the object of any write.
+        methods = ("PATCH", "POST", "PUT") if self._pair.store else ("PATCH",)
+        if step.method not in methods or not {ours.status, exchange.go.status} <= {400, 403, 500} or self.has_stalled:
             return exchange.go
         go = exchange.go
         for _ in range(MAP_ORDERS):
