@@ -97,11 +97,12 @@ impl Schemas {
         std::str::from_utf8(&self.text.load().json).is_ok_and(|text| text.contains("x-kubernetes-validations"))
     }
 
-    /// Returns whether the CRD's latest state has a condition of this type.
+    /// Returns whether a condition is true in the CRD's latest state.
     pub(super) fn has_condition(&self, kind: &str) -> bool {
         let text = self.text.load();
         let conditions = scan::field(&text.json, &["status", "conditions"]).unwrap_or_default();
-        scan::items(conditions).any(|condition| scan::text(condition, &["type"]).as_deref() == Some(kind))
+        let has = |condition, member, value| scan::text(condition, &[member]).as_deref() == Some(value);
+        scan::items(conditions).any(|condition| has(condition, "type", kind) && has(condition, "status", "True"))
     }
 
     /// Parses a version's schema.

@@ -51,9 +51,8 @@ fn parse(text: &str, profile: &str) -> Result<AwsCredential> {
     let (mut pairs, mut is_in_profile) = (Vec::new(), false);
     // Each line is parsed by itself, so that a mistake hides no other line, and breaks no other profile.
     for (number, line) in (1..).zip(text.lines().map(str::trim)) {
-        if let Some(end) = line.find(']').filter(|_| line.starts_with('[')) {
-            is_in_profile =
-                Ini::load_from_str_noescape(&line[..=end]).is_ok_and(|it| it.section(Some(profile)).is_some());
+        if let Some((name, _)) = line.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
+            is_in_profile = name == profile;
         } else if is_in_profile {
             // The parser's message could quote a secret.
             let Ok(parsed) = Ini::load_from_str_noescape(&format!("{line} ")) else {
@@ -96,7 +95,7 @@ mod tests {
         for (text, secret) in [
             ("[a] main\nID=\"k\"\nSECRET = 's/+'\nTOKEN=t", "s/+"),
             ("  [a] # work\n  ; old\n\tID = k # new\n  # a note\n  TOKEN = t\n\nSECRET=#s;\n", "#s;"),
-            ("[a]\nID=k\nSECRET=\\n\\\nTOKEN=t\n", "\\n\\"),
+            ("[ a ]\nID=x\n[a]\nID=k\nSECRET=\\n\\\nTOKEN=t\n", "\\n\\"),
             ("[b]\nTOKEN=u\ns3 =\n  x = y\n[a]\nAWS_ACCESS_KEY_ID=k\nSECRET=s\nTOKEN=t\nID=l\n[a]\nID=m\n", "s"),
         ] {
             let AwsCredential { key_id, secret_key, token } = parse(&with_names(text), "a").expect(text);

@@ -97,7 +97,12 @@ impl Registry {
         let cx = WriteContext { version: &self.row.version, ..write.context(&self.settings) };
         let mut errors = self.row.strategy.validate_update(&cx, &reduced, stored);
         errors.retain(|error| !error.tolerated);
-        if errors.is_empty() { Ok(()) } else { Err(self.invalid(metadata::text(stored, "name"), errors)) }
+        if errors.is_empty() {
+            return Ok(());
+        }
+        let mut refusal = self.invalid(metadata::text(stored, "name"), errors);
+        refusal.message = format!("{} (in the storage version {})", refusal.message, self.row.version);
+        Err(refusal)
     }
 }
 
