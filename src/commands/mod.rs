@@ -13,12 +13,14 @@ mod migrate;
 mod progress;
 #[cfg(feature = "continuous-backup")]
 mod prune;
+mod question;
 mod reference;
 mod repair;
 mod restore;
 mod revoke;
 mod run_as;
 mod status;
+mod undelete;
 mod validate;
 mod version;
 
@@ -63,6 +65,7 @@ pub(crate) static COMMANDS: &[Command] = &[
     revoke::COMMAND,
     backup::COMMAND,
     restore::COMMAND,
+    undelete::COMMAND,
     #[cfg(feature = "continuous-backup")]
     prune::COMMAND,
     repair::COMMAND,
@@ -119,6 +122,7 @@ fn has_data_dir(command: &Command) -> bool {
         validate::kubeconform::COMMAND,
         run_as::COMMAND,
         status::COMMAND,
+        undelete::COMMAND,
         health::COMMAND,
         version::COMMAND,
     ];

@@ -15,7 +15,7 @@ use flags::{Flag, Parsed, ValueKind};
 use generic_server::config_files::plain_io_error;
 use pki::ClientCertificate;
 
-use super::{Command, backup::say, restore::warning};
+use super::{Command, backup::say, question, restore::warning};
 
 pub(super) const COMMAND: Command = Command {
     name: "revoke",
@@ -83,8 +83,8 @@ fn run(flags: &Parsed) -> Result<()> {
     if flags.bool("dry-run") {
         return planned.preview();
     }
-    if !planned.lockouts.is_empty() && lockouts::can_ask() {
-        lockouts::confirm()?;
+    if !planned.lockouts.is_empty() && question::can_ask() {
+        ensure!(question::ask("Revoke anyway?")?, "nothing was revoked");
         // The answer may have taken long, and `--user` also covers what was issued meanwhile.
         let confirmed = std::mem::replace(&mut planned, plan(flags)?).lockouts;
         ensure!(planned.lockouts == confirmed, "the certificates have changed meanwhile, so nothing was revoked");

@@ -23,10 +23,17 @@ pub(super) const COMMAND: Command = Command {
 };
 
 #[rustfmt::skip]
+pub(super) const KUBECONFIG: Flag = Flag::new("kubeconfig", ValueKind::String, "", "The kubeconfig of an administrator. Unset: the files in $KUBECONFIG, merged, or ~/.kube/config.");
+#[rustfmt::skip]
+pub(super) const CONTEXT: Flag = Flag::new("context", ValueKind::String, "", "The context of the kubeconfig. Unset: its current context.");
+#[rustfmt::skip]
+pub(super) const SERVER: Flag = Flag::new("server", ValueKind::String, "", "The replica to ask, as https://HOST:PORT or HOST:PORT. Unset: the context's server.");
+
+#[rustfmt::skip]
 const OWN: &[Flag] = &[
-    Flag::new("kubeconfig", ValueKind::String, "", "The kubeconfig of an administrator. Unset: the files in $KUBECONFIG, merged, or ~/.kube/config."),
-    Flag::new("context", ValueKind::String, "", "The context of the kubeconfig. Unset: its current context."),
-    Flag::new("server", ValueKind::String, "", "The replica to ask, as https://HOST:PORT or HOST:PORT. Unset: the context's server."),
+    KUBECONFIG,
+    CONTEXT,
+    SERVER,
     Flag::new("output", ValueKind::String, "text", "The format of the report: text, json or html. Also -o."),
     Flag::new("stuck-after", ValueKind::Duration, "1m0s", "How long a deletion may outlast its grace period before it is a problem."),
     Flag::new("window", ValueKind::Duration, "1m0s", "How far back failed requests, webhook calls and logged errors count, from 1s to 5m."),
@@ -62,6 +69,15 @@ async fn fetch(flags: &Parsed) -> Result<Report> {
     let stuck_after = u32::try_from(stuck_after).ok().context("--stuck-after is negative or too long")?;
     let window = flags.duration("window").nanoseconds / 1_000_000_000;
     ensure!(u64::try_from(window).is_ok_and(|it| WINDOW_SECONDS.contains(&it)), "--window must be from 1s to 5m");
+    let client = connect(flags)?.with_user_agent("kube-apiserver-status");
+    let body = client.get(&format!("{PATH}?stuckAfterSeconds={stuck_after}&windowSeconds={window}"), CALL).await;
+    let body = body.context("cannot get the server's status")?;
+    let body = body.with_context(|| format!("the server has no {PATH}; it is the Go server or an older release"))?;
+    serde_json::from_slice(&body).context("the server's response is not a status report")
+}
+
+/// Returns a client of the server that the flags name. Needs a runtime.
+pub(super) fn connect(flags: &Parsed) -> Result<ClusterClient> {
     outbound::read_environment();
     let mut files = kubeconfig(flags).context("set --kubeconfig or $KUBECONFIG")?;
     if flags.is_given("server") {
@@ -70,12 +86,7 @@ async fn fetch(flags: &Parsed) -> Result<Report> {
         ensure!(!address.is_empty() && !address.contains("://"), "--server must be https://HOST:PORT or HOST:PORT");
         files = files.with_server(&format!("https://{address}"));
     }
-    let client = ClusterClient::from_kubeconfigs(files)?;
-    let client = client.with_user_agent("kube-apiserver-status");
-    let body = client.get(&format!("{PATH}?stuckAfterSeconds={stuck_after}&windowSeconds={window}"), CALL).await;
-    let body = body.context("cannot get the server's status")?;
-    let body = body.with_context(|| format!("the server has no {PATH}; it is the Go server or an older release"))?;
-    serde_json::from_slice(&body).context("the server's response is not a status report")
+    Ok(ClusterClient::from_kubeconfigs(files)?)
 }
 
 pub(super) fn kubeconfig(flags: &Parsed) -> Option<KubeconfigFiles> {

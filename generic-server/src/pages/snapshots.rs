@@ -44,7 +44,7 @@ use crate::{
     endpoint::Endpoint,
     request::Request,
     response::{self, Response},
-    table::{Lookup, ResourceTable, confirm},
+    table::{Lookup, ResourceTable, confirm, loaded},
 };
 
 /// The name prefix of temporary directories in the data directory.
@@ -97,13 +97,52 @@ impl Snapshots {
         Snapshots { tables, ..self }
     }
 
-    fn take_turn(&self) -> Result<SemaphorePermit<'_>, Status> {
-        let busy = |_| Status::too_many_requests("another snapshot is being restored", 10);
+    /// Checks that the user has a verb on `embeddedstores`.
+    ///
+    /// # Errors
+    /// The authorizer's refusal.
+    pub async fn authorize(request: &Request, verb: &'static str) -> Result<(), Status> {
+        let wanted = resource_info(verb, GvrRef::new("internal.apiserver.k8s.io", "v1", "embeddedstores"));
+        authorize_info(&*request.authorizer, &wanted, &request.user).await
+    }
+
+    /// Excludes other restores until the permit is dropped.
+    ///
+    /// # Errors
+    /// 429 while another has the turn.
+    pub fn take_turn(&self) -> Result<SemaphorePermit<'_>, Status> {
+        let busy = |_| Status::too_many_requests("another restore or undelete is under way", 10);
         self.turn.try_acquire().map_err(busy)
     }
 
-    fn folder(&self) -> Result<TempDir, Status> {
-        tempfile::Builder::new().prefix(PREFIX).tempdir_in(&self.dir).map_err(Status::internal_error)
+    /// Writes the request's body into a file, which lasts as long as its directory.
+    ///
+    /// # Errors
+    /// The body does not arrive, or the disk fails.
+    pub async fn receive(&self, request: &mut Request) -> Result<(TempDir, PathBuf), Status> {
+        let folder = tempfile::Builder::new().prefix(PREFIX).tempdir_in(&self.dir).map_err(Status::internal_error)?;
+        let path = folder.path().join("store");
+        receive(request, &path).await.map(|()| (folder, path))
+    }
+
+    /// See [`RestoreGuard::check`].
+    ///
+    /// # Errors
+    /// The guard's refusal.
+    pub fn check_guard(&self) -> Result<(), Status> {
+        self.guard.check()
+    }
+
+    /// Returns the tables, once they serve the stored definitions.
+    ///
+    /// # Errors
+    /// 503 until they are loaded.
+    pub async fn current_tables(&self) -> Result<Vec<Arc<ResourceTable>>, Status> {
+        for table in self.tables.chunks(1) {
+            // There may be a definition that cannot be served.
+            let _ = confirm(table, Lookup::All).await;
+        }
+        loaded(&self.tables)
     }
 
     async fn make(&self) -> Result<Response, Status> {
@@ -122,16 +161,12 @@ impl Snapshots {
 
     async fn restore(&self, mut request: Request) -> Result<Response, Status> {
         let _turn = self.take_turn()?;
-        let folder = self.folder()?;
-        let path = folder.path().join("store");
-        receive(&mut request, &path).await?;
+        let (_folder, path) = self.receive(&mut request).await?;
         self.guard.check()?;
         let restored = restore_into(&self.store, path).await.map_err(not_restored)?;
         self.guard.restored();
-        for table in self.tables.chunks(1) {
-            // The restore is done, also if it has brought back a definition that cannot be served.
-            let _ = confirm(table, Lookup::All).await;
-        }
+        // The restore is done in any case.
+        let _ = self.current_tables().await;
         tracing::warn!(?restored, "restored the running store from an uploaded snapshot");
         let count = |n: usize| i64::try_from(n).unwrap_or(i64::MAX);
         let answer = object! { "written" => count(restored.written), "deleted" => count(restored.deleted) };
@@ -148,8 +183,7 @@ impl Endpoint for Snapshots {
             Method::PUT => ("restore", "put"),
             _ => return Err(Status::method_not_allowed()),
         };
-        let wanted = resource_info(verb, GvrRef::new("internal.apiserver.k8s.io", "v1", "embeddedstores"));
-        if let Err(refusal) = authorize_info(&*request.authorizer, &wanted, &request.user).await {
+        if let Err(refusal) = Self::authorize(&request, verb).await {
             let rules = request.authorizer.rules_of(&request.user, "").await;
             if !rules.non_resource.iter().any(|rule| names_path(rule, verb_on_path, &request.info.path)) {
                 return Err(refusal);

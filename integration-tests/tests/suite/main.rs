@@ -119,6 +119,7 @@ mod texts;
 mod token_secrets;
 mod tracing;
 mod trial;
+mod undelete;
 mod unreadable;
 mod unsynced;
 mod unusual_requests;

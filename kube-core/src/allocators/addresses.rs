@@ -370,6 +370,15 @@ impl Addresses {
         }
     }
 
+    /// Returns whether an address's object names anything but this service.
+    pub(crate) async fn belongs_to_another(&self, owner: &Owner, ip: IpAddr) -> Result<bool, AddressError> {
+        if self.kept == AllocationRecords::Bitmaps {
+            return Ok(false);
+        }
+        let object = self.objects.value_in_store("", &ip.to_string()).await?;
+        Ok(object.is_some_and(|object| Owner::named_by(&object).as_ref() != Some(owner)))
+    }
+
     /// Releases the service's address. An address with another owner is left alone.
     pub(crate) async fn release(&self, owner: &Owner, ip: IpAddr) {
         if let Some(map) = self.map(family(ip)).filter(|map| map.contains(ip)) {

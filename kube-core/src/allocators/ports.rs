@@ -139,6 +139,11 @@ impl NodePorts {
         }
     }
 
+    /// Returns whether a port is in the range.
+    pub(crate) fn covers(&self, port: i64) -> bool {
+        u16::try_from(port).is_ok_and(|port| (self.range.0..=self.range.1).contains(&port))
+    }
+
     /// Applies a change to the current allocations, calling `change` again after each conflict.
     pub(crate) async fn change<T>(
         &self,

@@ -1,8 +1,6 @@
-//! The certificates that a call revokes although its author may not mean to, and the question before it does.
+//! The certificates that a call revokes although its author may not mean to.
 
-use std::io::{self, IsTerminal as _, Write as _};
-
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use flags::Parsed;
 use pki::Revocations;
 
@@ -35,18 +33,4 @@ pub(super) fn find(flags: &Parsed, before: &Revocations, after: &Revocations) ->
         }
     }
     Ok(found)
-}
-
-/// Returns whether somebody can both see a question and answer it.
-pub(super) fn can_ask() -> bool {
-    io::stdin().is_terminal() && io::stderr().is_terminal()
-}
-
-/// Fails unless the answer is yes.
-pub(super) fn confirm() -> Result<()> {
-    write!(io::stderr(), "Revoke anyway? [y/N] ")?;
-    let mut answer = String::new();
-    io::stdin().read_line(&mut answer)?;
-    ensure!(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes"), "nothing was revoked");
-    Ok(())
 }

@@ -85,7 +85,14 @@ fn scan(
     result
 }
 
-pub(super) fn decode(stored: &[u8]) -> Option<Value> {
+/// Returns the encryption configuration in a backup. A bare snapshot has none.
+pub fn encryption_config_in(path: &Path) -> Result<Option<Vec<u8>>> {
+    let file = File::open(path)?;
+    if archive::is_backup(&file) { Ok(archive::read(file, &mut |_, _| Ok(()))?.encryption) } else { Ok(None) }
+}
+
+/// Decodes a stored value that is not encrypted, whatever its encoding.
+pub fn decode(stored: &[u8]) -> Option<Value> {
     match stored.starts_with(protobuf::MAGIC) {
         true => protobuf::decode(stored).ok(),
         false => json::decode(stored).ok().or_else(|| cbor::decode(stored).ok()),

@@ -72,7 +72,7 @@ impl Reader {
 }
 
 /// Maps keys to resources.
-pub(super) struct Resources {
+pub struct Resources {
     /// `--etcd-prefix`, with a trailing slash.
     prefix: String,
     /// The groups and resources of the built-in kinds, by their paths below the prefix.
@@ -80,7 +80,8 @@ pub(super) struct Resources {
 }
 
 impl Resources {
-    pub(super) fn new(prefix: String) -> Self {
+    /// Creates the map for `--etcd-prefix`, with a trailing slash.
+    pub fn new(prefix: String) -> Self {
         let rows =
             kube_core::resources_of(apimachinery::compatibility::NEWEST).into_iter().filter(|row| row.is_stored());
         let built_in = rows.map(|row| (row.storage_path, (row.storage_version.group, row.plural))).collect();
@@ -89,13 +90,20 @@ impl Resources {
 
     /// Returns the group and resource of a key, if it is an object's.
     pub(super) fn of<'a>(&'a self, key: &'a str) -> Option<(&'a str, &'a str)> {
+        self.split(key).map(|(resource, _)| resource)
+    }
+
+    /// Like `of`, and also returns the rest of the key: `NAMESPACE/NAME` or `NAME`.
+    pub fn split<'a>(&'a self, key: &'a str) -> Option<((&'a str, &'a str), &'a str)> {
         let path = key.strip_prefix(&self.prefix)?;
         let mut starts = path.match_indices('/').map(|(end, _)| &path[..end]);
         let (first, second) = (starts.next()?, starts.next());
-        match second.into_iter().chain([first]).find_map(|start| self.built_in.get(start)) {
-            Some((group, resource)) => Some((group.as_str(), resource.as_str())),
-            None => second?.split_once('/').filter(|(group, _)| group.contains('.')),
-        }
+        let (resource, start) =
+            match second.into_iter().chain([first]).find_map(|start| self.built_in.get_key_value(start)) {
+                Some((start, (group, resource))) => ((group.as_str(), resource.as_str()), start.as_str()),
+                None => (second?.split_once('/').filter(|(group, _)| group.contains('.'))?, second?),
+            };
+        Some((resource, &path[start.len() + 1..]))
     }
 }
 

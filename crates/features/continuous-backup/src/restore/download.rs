@@ -60,6 +60,7 @@ pub(super) struct Download<'a> {
     pub(super) identities: &'a Identities,
     pub(super) catalog: &'a Catalog,
     pub(super) timeline: &'a Timeline<'a>,
+    pub(super) keeps_history: bool,
 }
 
 impl Download<'_> {
@@ -92,7 +93,8 @@ impl Download<'_> {
         let (snapshot, end) = (ScratchFile::new()?, log.last.moment);
         let until = if target == Target::Newest { Target::Time(end.time) } else { target };
         let replay = |visit: LogVisitor<'_>| log.replay(until, visit).map(drop);
-        let revision = embedded::roll_forward(base.path(), &replay, &mut File::create(snapshot.path())?)?;
+        let write = if self.keeps_history { embedded::append_log } else { embedded::roll_forward };
+        let revision = write(base.path(), &replay, &mut File::create(snapshot.path())?)?;
         let moment = match until {
             Target::Time(time) if time != end.time => Moment { revision, time },
             Target::Revision(_) => log.replay(until, &mut |_| Ok(()))?,

@@ -34,6 +34,7 @@ pub struct Remote {
     catalog: Catalog,
     /// The generation that is fetched if none is named.
     own: Option<GenerationId>,
+    keeps_history: bool,
 }
 
 /// A backup file that no directory has.
@@ -52,13 +53,18 @@ impl Remote {
     pub fn open(url: &str) -> Result<Self> {
         let destination = destination::open(url)?;
         let catalog = Catalog::of_backup(&*destination, url)?;
-        Ok(Remote { url: url.to_owned(), destination, catalog, own: None })
+        Ok(Remote { url: url.to_owned(), destination, catalog, own: None, keeps_history: false })
     }
 
     /// Makes [`Remote::generation_of`] the default. Unlike a named generation, it is not followed through later
     /// restarts, whose writes this store has never had.
     pub fn for_store(self, data_dir: &Path) -> Self {
         Remote { own: self.generation_of(data_dir).as_deref().and_then(GenerationId::parse), ..self }
+    }
+
+    /// Makes a fetched file keep its chain's writes, as a history to search. No store can start from such a file.
+    pub fn with_history(self) -> Self {
+        Remote { keeps_history: true, ..self }
     }
 
     /// Returns the newest generation that has a chain of the store in a data directory, or of what it came from.
@@ -115,8 +121,13 @@ impl Remote {
             Some(name) => choice::choose_named(catalog, name, target)?,
             None => choice::choose(catalog, self.own, target)?,
         };
-        let download =
-            Download { destination: &*self.destination, identities: &identities, catalog, timeline: &choice.timeline };
+        let download = Download {
+            destination: &*self.destination,
+            identities: &identities,
+            catalog,
+            timeline: &choice.timeline,
+            keeps_history: self.keeps_history,
+        };
         if choice.is_ambiguous
             && let Target::Time(time) = target
         {

@@ -64,7 +64,13 @@ impl OlderBackup for Older<'_> {
     fn fetch(&self, observe: Observer<'_>) -> Result<ScratchFile> {
         let Remote { destination, catalog, .. } = self.remote;
         let (identities, timeline) = (self.identities, &Timeline::of(catalog, self.head));
-        let download = Download { destination: &**destination, identities, catalog, timeline };
+        let download = Download {
+            destination: &**destination,
+            identities,
+            catalog,
+            timeline,
+            keeps_history: self.remote.keeps_history,
+        };
         let mut fetch = |revision| {
             let mut spans = timeline.spans.iter().filter(|span| span.chain.root == Some(self.base));
             let span = spans.find(|span| span.end.revision >= revision).expect("the revision is from these spans");

@@ -58,7 +58,7 @@ pub use lister::{Lister, read_error};
 pub use listers::{ByResource, Listers, Registries};
 pub use metadata::{AFTER_ADMISSION, note_repeated_owners, wipe_system_fields};
 pub use metrics::{RecentOperations, recent_operations, register_storage_operations};
-pub use reserve::{Reservation, Reserve};
+pub use reserve::{Reclaimed, Reservation, Reserve};
 pub use rewrite::Preconditions;
 use storage::Error as StoreError;
 pub use timestamp_comparison::register_timestamp_comparisons;

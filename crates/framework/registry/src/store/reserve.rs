@@ -30,11 +30,23 @@ pub trait Reserve: Send + Sync {
     /// Releases what a deleted object held.
     async fn release(&self, object: &Value);
 
+    /// Reserves exactly what deleted objects held, before they are stored again. Returns an outcome for each, or none if
+    /// the kind's objects hold nothing. A dry run only checks.
+    ///
+    /// # Errors
+    /// A pool cannot tell. Nothing is then reserved.
+    async fn reclaim(&self, _objects: &[Value], _dry_run: bool) -> Result<Vec<Reclaimed>, Status> {
+        Ok(Vec::new())
+    }
+
     /// Returns the subresource whose writes reserve; by default none, which is the resource itself.
     fn subresource(&self) -> &str {
         ""
     }
 }
+
+/// What a deleted object has got back, or why it cannot.
+pub type Reclaimed = Result<Box<dyn Reservation>, String>;
 
 /// The allocations reserved by one write.
 #[async_trait]
@@ -144,6 +156,15 @@ impl Registry {
             _ => None,
         };
         Ok(HeldReservation { reservation, in_doubt: false })
+    }
+
+    /// See [`Reserve::reclaim`].
+    #[boxed::future]
+    pub async fn reclaim(&self, objects: &[Value], dry_run: bool) -> Result<Vec<Reclaimed>, Status> {
+        match &self.reserve {
+            Some(pools) => pools.reclaim(objects, dry_run).await,
+            None => Ok(Vec::new()),
+        }
     }
 
     /// Releases what a deleted object held.

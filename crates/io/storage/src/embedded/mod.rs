@@ -6,6 +6,7 @@
 //! still being delivered waits for the delivery.
 
 mod acknowledged;
+mod addition;
 mod batch;
 mod checkpoint;
 mod clock;
@@ -85,6 +86,7 @@ use self::{
     writer::Writer,
 };
 pub use self::{
+    addition::Addition,
     damage::{DamagedValue, is_damaged},
     disk::silence_handled_panics,
     files::{FileSystem, LocalFiles, UnsyncedFiles},
@@ -94,8 +96,8 @@ pub use self::{
     restore::{Restored, restore_into},
     shipping::LogEntry,
     snapshot::{
-        Fork, Log, LogVisitor, SNAPSHOT_FORM, Salvaged, Snapshot, holds_store, roll_back, roll_forward,
-        salvage_snapshot, scan_snapshot, start_from, verify, write_times,
+        Fork, History, Log, LogVisitor, PastWrite, SNAPSHOT_FORM, Salvaged, Snapshot, append_log, holds_store,
+        roll_back, roll_forward, salvage_snapshot, scan_snapshot, start_from, verify, write_times,
     },
     times::{Difference, Differences},
     transfer::Import,

@@ -24,6 +24,8 @@ pub(crate) enum Request {
     Compact { revision: Revision, answer: oneshot::Sender<Result<(), Error>> },
     /// Restores the store to a snapshot's content.
     Restore { content: Box<Content>, restoring: Restoring, answer: oneshot::Sender<Result<Restored, Error>> },
+    /// Creates keys, if all are absent.
+    Add { writes: Writes, answer: oneshot::Sender<Result<(), Error>> },
     /// Writes a group that is too large for one journal frame.
     WriteWhole { writes: Writes, answer: oneshot::Sender<Result<Revision, Error>> },
     /// Freezes the current database, including all acknowledged writes.

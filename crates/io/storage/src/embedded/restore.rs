@@ -12,7 +12,7 @@ use super::{
     blocking,
     format::Lifetime,
     index::IndexedKey,
-    memtable::{Entries, Entry},
+    memtable::Entry,
     request::Request,
     snapshot::{Row, Saved, Tables, check_prefix, warn_of_damage},
     writer::Writer,
@@ -51,21 +51,25 @@ impl Writer {
     pub(crate) fn restore(&mut self, content: &Content) -> Result<Restored, Error> {
         self.usable()?;
         self.deliveries.wait();
-        // Drain the journal first, so that a single database commit covers the whole restore.
+        // The plan reads the database, so it must have every write.
         self.checkpoint_all()?;
-        let (mut batch, restored) = self.shared.reading(|| self.plan(content))?;
-        self.shared.stamp(&mut batch);
+        let (batch, restored) = self.shared.reading(|| self.plan(content))?;
+        self.commit_restored(batch).map(|()| restored)
+    }
+
+    /// Writes a batch in one commit. No cache counts as current until all have it.
+    pub(super) fn commit_restored(&mut self, mut batch: Batch) -> Result<(), Error> {
         if batch.planned.is_empty() {
-            return Ok(restored);
+            return Ok(());
         }
+        self.shared.stamp(&mut batch);
         self.admit_whole(&batch)?;
-        let entries: Entries = batch.planned.iter().map(|planned| (planned.revision, planned.entry.clone())).collect();
-        self.commit_whole(entries)?;
+        self.bypass_journal(&batch)?;
         self.shared.restoring.store(true, Ordering::SeqCst);
         let delivery = self.publish(batch);
         self.deliveries.run(delivery);
         self.shared.restoring.store(false, Ordering::SeqCst);
-        Ok(restored)
+        Ok(())
     }
 
     /// Returns the writes that make the store equal to a snapshot, in key order.

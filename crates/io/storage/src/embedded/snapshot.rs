@@ -6,6 +6,7 @@
 //! snapshots of earlier releases. The oldest have no trailer ([`super::legacy_snapshot`]).
 
 mod export;
+mod history;
 mod point_in_time;
 mod saved;
 mod start;
@@ -27,7 +28,8 @@ use self::{
     trailer::{Form, Trailer, UNSUMMED},
 };
 pub use self::{
-    point_in_time::{Log, LogVisitor, roll_back, roll_forward, write_times},
+    history::{History, PastWrite},
+    point_in_time::{Log, LogVisitor, append_log, roll_back, roll_forward, write_times},
     saved::{Salvaged, salvage_snapshot, scan_snapshot, verify},
     start::{holds_store, start_from},
     trailer::NEWEST as SNAPSHOT_FORM,

@@ -186,6 +186,10 @@ impl Writer {
                 drop(restoring);
                 let _ = answer.send(result);
             }
+            Request::Add { writes, answer } => {
+                let result = self.add(writes);
+                let _ = answer.send(result);
+            }
             Request::WriteWhole { writes, answer } => {
                 let result = self.write_whole(writes);
                 let _ = answer.send(result);

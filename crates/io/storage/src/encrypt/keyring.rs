@@ -46,6 +46,12 @@ impl Keyring {
         Ok(Keyring { encryption: Arc::new(encryption), kms })
     }
 
+    /// Returns the object in a value of a group and resource, if one of the local keys has encrypted it.
+    pub fn decrypt(&self, (group, resource): (&str, &str), key: &str, stored: &[u8]) -> Option<Vec<u8>> {
+        let plain = Rule::new(self.encryption.clone(), Rule::names(group, resource)).try_decrypt(key, stored).ok()?;
+        plain.filter(|plain| is_object(plain))
+    }
+
     /// Decrypts the value at `key` as a server would for this group and resource. If those are unknown, any of the
     /// configuration's keys will do.
     pub fn test(&self, resource: Option<(&str, &str)>, key: &str, stored: &[u8]) -> Readability {
@@ -53,8 +59,7 @@ impl Keyring {
             return Readability::NeedsKms;
         }
         let test = |names| match Rule::new(self.encryption.clone(), names).try_decrypt(key, stored) {
-            // AES-CBC is not authenticated, so a wrong key sometimes yields noise instead of an error.
-            Ok(Some(plain)) if !OBJECT_STARTS.iter().any(|start| plain.starts_with(start)) => {
+            Ok(Some(plain)) if !is_object(&plain) => {
                 Readability::Unreadable("it does not decrypt to an object; restore the original key".to_owned())
             }
             Ok(_) => Readability::Readable,
@@ -71,6 +76,11 @@ impl Keyring {
             }
         }
     }
+}
+
+/// AES-CBC is not authenticated, so a wrong key sometimes yields noise instead of an error.
+fn is_object(plain: &[u8]) -> bool {
+    OBJECT_STARTS.iter().any(|start| plain.starts_with(start))
 }
 
 #[cfg(test)]

@@ -20,6 +20,7 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
+use bytes::Bytes;
 use futures_util::future::join_all;
 
 pub use self::advice::unconfigured;
@@ -27,7 +28,7 @@ pub use self::error::{CipherError, EncryptionError, EncryptionFault, KmsError, O
 pub use self::keyring::{Keyring, Readability};
 pub use self::metrics::EncryptionMetrics;
 use self::{keys::Cipher, kms::Kms, rule::Rule, store::Encrypted};
-use crate::Store;
+use crate::{Error, Store};
 
 /// The prefix of every encrypted value.
 pub(crate) const ENCRYPTED: &[u8] = b"k8s:enc:";
@@ -141,6 +142,37 @@ impl Encryption {
     /// is.
     pub fn wrap(self: &Arc<Self>, store: Arc<dyn Store>, group: &str, resource: &str) -> Arc<dyn Store> {
         Arc::new(Encrypted { store, rule: Arc::new(Rule::new(self.clone(), Rule::names(group, resource))) })
+    }
+
+    /// Encrypts one value of a group and resource, for a write that does not pass through a wrapped store.
+    ///
+    /// # Errors
+    /// Its provider fails.
+    #[boxed::future]
+    pub async fn encrypt(
+        self: &Arc<Self>,
+        (group, resource): (&str, &str),
+        key: &str,
+        value: Bytes,
+    ) -> Result<Bytes, Error> {
+        Rule::new(self.clone(), Rule::names(group, resource)).encrypt(key, value).await
+    }
+
+    /// Decrypts one value of a group and resource.
+    ///
+    /// # Errors
+    /// Why it cannot be decrypted, with advice.
+    #[boxed::future]
+    pub async fn decrypt(
+        self: &Arc<Self>,
+        (group, resource): (&str, &str),
+        key: &str,
+        stored: Bytes,
+    ) -> Result<Bytes, String> {
+        let rule = Rule::new(self.clone(), Rule::names(group, resource));
+        rule.prepare(std::iter::once(&stored)).await;
+        let value = rule.decrypt_past(key, stored);
+        broken(&value).map(str::to_owned).map_or(Ok(value), Err)
     }
 
     /// Waits up to `patience` for the KMS providers to become healthy. Earlier reads may initially fail to decrypt.

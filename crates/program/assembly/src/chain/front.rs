@@ -39,8 +39,7 @@ impl Assembly<'_> {
         if let Some(log) = self.activity() {
             front = log.in_front_of(front.build(), &storage.listers, RestMapper(tables.all()));
         }
-        let mut front =
-            pages::add(front, config, storage.stores.embedded.as_ref(), &storage.listers, tables.all(), token_keys);
+        let mut front = pages::add(front, config, storage, tables.all(), token_keys);
         if let Some(log) = self.refusals() {
             front = front.unlisted("/debug/refusals", log.clone());
         }

@@ -16,17 +16,16 @@ use generic_server::{
     table::ResourceTable,
 };
 use kube_core::{service_accounts::KeySource, simulated::LocalLogs};
-use registry::{Listers, features::FeatureGate};
-use storage::embedded::Embedded;
+use registry::features::FeatureGate;
+use undelete::Undelete;
 
-use super::restore_guard::ControllerManager;
+use super::{assembly::Storage, restore_guard::ControllerManager};
 
 /// Adds the pages. `tables` has the rows of all servers.
 pub(super) fn add(
     mut front: Builder,
     config: &Config,
-    embedded: Option<&Arc<Embedded>>,
-    listers: &Listers,
+    Storage { stores, backing, listers, .. }: &Storage,
     tables: Vec<Arc<ArcSwap<ResourceTable>>>,
     token_keys: KeySource,
 ) -> Builder {
@@ -37,13 +36,16 @@ pub(super) fn add(
         let logs = || Arc::new(Logs::default());
         front = front.unlisted("/logs", logs()).prefix("/logs/", logs());
     }
-    if let Some(store) = embedded {
+    if let Some(store) = &stores.embedded {
         let manager = ControllerManager::new(listers.of("coordination.k8s.io", "leases").clone());
         let snapshots = Snapshots::new(store.clone(), &config.data_dir, manager.clone()).with_tables(tables.clone());
+        let snapshots = Arc::new(snapshots);
+        let undelete = Undelete::new(store.clone(), backing.clone(), snapshots.clone());
         let forks = Arc::new(ForksWithKeys { forks: Forks::new(store.clone(), &config.data_dir), token_keys });
         front = front
             .tasks([manager.task()])
-            .unlisted("/debug/storage/snapshot", Arc::new(snapshots))
+            .unlisted("/debug/storage/snapshot", snapshots)
+            .unlisted(undelete::PATH, Arc::new(undelete))
             .unlisted("/debug/storage/fork", forks.clone())
             .prefix("/debug/storage/fork/", forks)
             .unlisted("/debug/storage/diff", Arc::new(Differences::new(store.clone(), tables)));

@@ -1,5 +1,7 @@
 //! Allocates cluster IPs and node ports of services.
 
+mod reclaim;
+
 use std::{
     collections::{HashMap, HashSet},
     net::IpAddr,
@@ -17,7 +19,7 @@ use apimachinery::{
 };
 use async_trait::async_trait;
 use generic_server::logging::recurring_error;
-use registry::{Reservation, Reserve, options::DeleteOptions};
+use registry::{Reclaimed, Reservation, Reserve, options::DeleteOptions};
 
 use super::{dependent_fields, ip_families};
 use crate::allocators::{
@@ -40,6 +42,20 @@ struct Taken {
     old_ports: Vec<i64>,
 }
 
+impl Taken {
+    fn new(network: &Arc<Network>, owner: Owner, dry_run: bool) -> Self {
+        Taken {
+            network: network.clone(),
+            owner,
+            dry_run,
+            addresses: Vec::new(),
+            ports: Vec::new(),
+            old_addresses: Vec::new(),
+            old_ports: Vec::new(),
+        }
+    }
+}
+
 #[async_trait]
 impl Reserve for Pools {
     async fn reserve(
@@ -57,15 +73,7 @@ impl Reserve for Pools {
         let owner = Owner::of(new);
         // No address can refer to a service with such a name, and validation is about to reject it.
         let is_unnamed = owner.name.is_empty() || !names::path_segment_name(&owner.name).is_empty();
-        let mut taken = Box::new(Taken {
-            network: self.0.clone(),
-            owner,
-            dry_run: dry_run || is_unnamed,
-            addresses: Vec::new(),
-            ports: Vec::new(),
-            old_addresses: Vec::new(),
-            old_ports: Vec::new(),
-        });
+        let mut taken = Box::new(Taken::new(&self.0, owner, dry_run || is_unnamed));
         let done = match taken.addresses(new, old).await {
             Ok(()) => taken.ports(new, old).await,
             Err(status) => Err(status),
@@ -77,6 +85,10 @@ impl Reserve for Pools {
                 Err(status)
             }
         }
+    }
+
+    async fn reclaim(&self, services: &[Value], dry_run: bool) -> Result<Vec<Reclaimed>, Status> {
+        reclaim::reclaim(&self.0, services, dry_run).await
     }
 
     async fn release(&self, service: &Value) {

@@ -33,6 +33,24 @@ pub type Log<'a> = &'a dyn Fn(LogVisitor<'_>) -> Result<(), Error>;
 /// Writes a snapshot, without history, of the state that `log` leads to from a snapshot or a backup. Returns its
 /// revision. Blocks, and holds the keys and one value in memory.
 pub fn roll_forward(snapshot: &Path, log: Log<'_>, out: &mut dyn Write) -> Result<Revision, Error> {
+    write_after(snapshot, log, Kept::Current, out)
+}
+
+/// Like [`roll_forward`], but keeps the snapshot's history and every entry of the log. The entries are not linked to the
+/// versions that they replace, so the result serves only as a [`History`](super::History).
+pub fn append_log(snapshot: &Path, log: Log<'_>, out: &mut dyn Write) -> Result<Revision, Error> {
+    write_after(snapshot, log, Kept::All, out)
+}
+
+/// The rows that are written.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Kept {
+    /// What a compaction to the last of them would leave.
+    Current,
+    All,
+}
+
+fn write_after(snapshot: &Path, log: Log<'_>, kept: Kept, out: &mut dyn Write) -> Result<Revision, Error> {
     let saved = Saved::verified(snapshot)?;
     let newest = saved.end.map_or(0, |(trailer, _)| trailer.revision);
     let all = |visit: Insert<'_>| {
@@ -43,7 +61,7 @@ pub fn roll_forward(snapshot: &Path, log: Log<'_>, out: &mut dyn Write) -> Resul
             false => Err(Error::Corrupt(format!("revision {} of the log is out of order", entry.revision))),
         })
     };
-    write_current(state(&saved)?, newest, &all, out)
+    write_rows(state(&saved)?, newest, &all, kept, out)
 }
 
 /// Returns the revisions in a snapshot's history, in order, with what the clock showed at each: microseconds since
@@ -70,7 +88,7 @@ pub fn roll_back(snapshot: &Path, last: Revision, out: &mut dyn Write) -> Result
         return Err(Error::Compacted { oldest });
     }
     let earlier = |visit: Insert<'_>| rows(&saved, &mut |row| if row.revision <= last { visit(row) } else { Ok(()) });
-    write_current(state, last, &earlier, out)
+    write_rows(state, last, &earlier, Kept::Current, out)
 }
 
 fn state(saved: &Saved) -> Result<BTreeMap<String, u64>, Error> {
@@ -95,11 +113,12 @@ fn row(LogEntry { revision, time, create_revision, ttl, key, value }: LogEntry<'
     Row { revision, record, value }
 }
 
-/// Writes what a compaction to the last of the rows, or to `revision` if that is later, would leave of them.
-fn write_current(
+/// Writes a snapshot that ends with the last of the rows, or at `revision` if that is later.
+fn write_rows(
     mut state: BTreeMap<String, u64>,
     mut revision: Revision,
     rows: &dyn Fn(Insert<'_>) -> Result<(), Error>,
+    kept: Kept,
     out: &mut dyn Write,
 ) -> Result<Revision, Error> {
     let mut current = HashMap::<Box<str>, Revision>::new();
@@ -111,11 +130,14 @@ fn write_current(
         };
         Ok(())
     })?;
-    state.extend([STATE_OLDEST, STATE_APPLIED].map(|name| (name.to_owned(), revision)));
+    state.insert(STATE_APPLIED.to_owned(), revision);
+    if kept == Kept::Current {
+        state.insert(STATE_OLDEST.to_owned(), revision);
+    }
     let mut encoder = Encoder::new(&State::from_iter(state))?;
     let mut out = Summed { out, sum: Context::new(&SHA256), size: 0 };
     rows(&mut |row| {
-        if row.revision == revision || current.get(row.record.key) == Some(&row.revision) {
+        if kept == Kept::All || row.revision == revision || current.get(row.record.key) == Some(&row.revision) {
             encoder.add(&row)?;
         }
         out.write(&encoder.take())

@@ -1,0 +1,89 @@
+//! Snapshots, backups and continuous backups as sources.
+
+use std::fs;
+
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use integration_tests::Server;
+use serde_json::json;
+
+use super::{
+    TEAM, assert_has, define_widgets, delete, generate, make_namespace, start, state, undelete, without_versions,
+};
+use crate::continuous::{IDENTITY, recipient_flag, run, wait_for_upload};
+
+fn fill(server: &Server, seed: u64) {
+    define_widgets(server);
+    make_namespace(server, "team");
+    generate(server, "team", seed);
+}
+
+fn snapshot(server: &Server) -> String {
+    let file = server.dir().join("snapshot");
+    fs::write(&file, server.request("GET", "/debug/storage/snapshot", None).body).expect("written");
+    format!("--from={}", file.display())
+}
+
+#[test]
+fn snapshot_after_the_deletion_has_its_history() {
+    let server = start(&["--storage-media-type=application/vnd.kubernetes.protobuf"]);
+    fill(&server, 6);
+    let before = without_versions(state(&server, "team"));
+    delete(&server, TEAM);
+    let from = snapshot(&server);
+    assert_has(&undelete(&Server::start(), &["namespace", "team", &from]).unwrap_err(), &["of another cluster"]);
+    assert_has(&undelete(&server, &["namespace", "team", &from]).unwrap(), &["just before the deletion"]);
+    assert_eq!(without_versions(state(&server, "team")), before);
+    delete(&server, TEAM);
+    let damaged = format!("--from={}", server.dir().join("tokens.csv").display());
+    assert_has(&undelete(&server, &["namespace", "team", &damaged]).unwrap_err(), &["no snapshot or backup"]);
+}
+
+#[test]
+fn backup_is_read_with_its_keys_and_gives_no_access_unasked() {
+    let mut server = Server::prepare();
+    let (config, file) = (server.dir().join("encryption.json"), server.dir().join("backup.tar"));
+    let use_key = |byte: u8| {
+        let keys = json!({"keys": [{"name": format!("k{byte}"), "secret": STANDARD.encode([byte; 32])}]});
+        let resources = json!([{"resources": ["secrets", "widgets.x.io"], "providers": [{"aesgcm": keys}]}]);
+        let content = json!({"apiVersion": "apiserver.config.k8s.io/v1", "kind": "EncryptionConfiguration", "resources": resources});
+        fs::write(&config, content.to_string()).unwrap();
+    };
+    use_key(1);
+    server.set_arguments(&["--controllers=*", &format!("--encryption-provider-config={}", config.display())]);
+    server.run();
+    fill(&server, 7);
+    let before = without_versions(state(&server, "team"));
+    run(&["backup", file.to_str().unwrap(), &format!("--data-dir={}", server.data().display())]).unwrap();
+    delete(&server, TEAM);
+    server.terminate();
+    use_key(2);
+    server.run();
+
+    let from = format!("--from={}", file.display());
+    let output = undelete(&server, &["namespace", "team", &from]).unwrap();
+    assert_has(
+        &output,
+        &["earlier than the deletion", "serviceaccounts team/default: it may have been deleted to withdraw"],
+    );
+    assert!(before.keys().any(|path| path.contains("rolebindings")));
+    assert!(!state(&server, "team").keys().any(|path| path.contains("rolebindings")));
+    delete(&server, TEAM);
+    undelete(&server, &["namespace", "team", &from, "--revive-access"]).unwrap();
+    // Without `identity`, the server can read only what its new key has encrypted.
+    assert_eq!(without_versions(state(&server, "team")), before);
+}
+
+#[test]
+fn continuous_backup_has_the_moment_before_the_deletion() {
+    let remote = tempfile::tempdir().unwrap();
+    let url = format!("file://{}", remote.path().display());
+    let server = start(&[&format!("--backup-url={url}"), &recipient_flag(), "--backup-url-interval=20ms"]);
+    wait_for_upload(&server);
+    fill(&server, 8);
+    let before = without_versions(state(&server, "team"));
+    delete(&server, TEAM);
+    wait_for_upload(&server);
+    let output = undelete(&server, &["namespace", "team", "--from", &url, "--identity", IDENTITY]).unwrap();
+    assert_has(&output, &["just before the deletion"]);
+    assert_eq!(without_versions(state(&server, "team")), before);
+}
