@@ -8,7 +8,7 @@ use std::{
 use integration_tests::{Server, binary, isolated};
 use serde_json::Value;
 
-const COMMANDS: [&str; 16] = [
+const COMMANDS: [&str; 17] = [
     "validate",
     "run-as",
     "status",
@@ -18,6 +18,7 @@ const COMMANDS: [&str; 16] = [
     "revoke",
     "backup",
     "restore",
+    "undelete",
     "prune",
     "repair",
     "migrate",
