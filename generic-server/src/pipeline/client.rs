@@ -64,6 +64,11 @@ pub struct LocalResponse {
 }
 
 impl LocalResponse {
+    /// Returns whether the request has created its object.
+    pub fn is_created(&self) -> bool {
+        self.response.status() == StatusCode::CREATED
+    }
+
     /// Returns the texts of its warnings.
     pub fn warnings(&self) -> Vec<String> {
         self.response.headers().get_all(WARNING).iter().map(|header| warning_text(header.as_bytes())).collect()

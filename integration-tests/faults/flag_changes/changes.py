@@ -53,6 +53,7 @@ CHANGES = [
     Change("--kubernetes-service-node-port={30443|30444}", is_harmless=True),
     Change("--endpoint-reconciler-type={master-count|none} --apiserver-count={2|1}"),
     Change("--manifests-dir={a|b}-manifests --migrate-custom-resources={true|false}", is_harmless=True),
+    Change("--manifests-dir={a|a}-manifests --manifests-prune={false|true}", is_harmless=True),
     Change("--simulate-nodes={2|1} --enable-garbage-collector={false|true}", is_harmless=True),
     Change("--from-snapshot=first.tar", is_harmless=True),
     Change("--tls-san={a.test,192.0.2.20|b.test}"),

@@ -3,6 +3,7 @@
 mod causes;
 mod kustomizations;
 mod ownership;
+mod pruning;
 mod waiting;
 
 use std::{fs, os::unix::fs::symlink, path::PathBuf, time::Duration};
@@ -174,6 +175,24 @@ fn status_names_a_broken_file() {
     write(&server, "b.yaml", &map("a", "new"));
     becomes(&server, "a", "new");
     assert_eq!(problems(&server), "");
+}
+
+/// A file's warnings are logged whenever it is parsed.
+#[test]
+fn only_changed_files_are_parsed() {
+    let mut server = prepare(&[]);
+    write(&server, "a.yaml", &map("shadowed", "first"));
+    write(&server, "b.yaml", &map("b", "a"));
+    fs::write(directory(&server).join("c.yaml"), [b"# \xff\n", map("c", "a").as_bytes()].concat()).expect("written");
+    server.run();
+    write(&server, "b.yaml", &map("shadowed", "second"));
+    becomes(&server, "shadowed", "second");
+    let (unchanged, copy) = (directory(&server).join("c.yaml"), server.dir().join("copy"));
+    fs::copy(&unchanged, &copy).and_then(|_| fs::rename(copy, unchanged)).expect("replaced");
+    write(&server, "b.yaml", &map("b", "a"));
+    becomes(&server, "shadowed", "first");
+    server.terminate();
+    assert_eq!(server.log().matches("c.yaml").count(), 1, "{}", server.log());
 }
 
 #[test]

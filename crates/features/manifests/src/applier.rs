@@ -1,13 +1,8 @@
 //! Applies the manifests that have changed, and keeps those that the server has not accepted yet.
 
-use std::{
-    collections::{HashMap, HashSet},
-    path::Path,
-    sync::OnceLock,
-    time::Duration,
-};
+use std::{collections::HashMap, sync::OnceLock, time::Duration};
 
-use apimachinery::{Value, meta::Status};
+use apimachinery::meta::Status;
 use futures_util::{StreamExt as _, stream};
 use tokio::time::{Instant, sleep};
 use validate::{
@@ -17,8 +12,11 @@ use validate::{
 
 use crate::{
     client::Client,
-    contents::{Contents, Key, Manifest, outcome, warning},
+    contents::{Contents, Manifest, outcome, warning},
+    key::Key,
+    marks::Marks,
     obstacles,
+    summaries::Summary,
 };
 
 /// How many objects are applied at once, so that those which wait for one webhook wait together.
@@ -43,12 +41,13 @@ pub(crate) struct Applier {
 struct Applied {
     hash: String,
     file: String,
+    uid: String,
 }
 
 /// What has become of a manifest that the server has not refused.
 enum Sent {
-    /// With the server's warnings.
-    Applied(Vec<String>),
+    /// With the object's UID, and the server's warnings.
+    Applied(String, Vec<String>),
     Withheld(Finding),
 }
 
@@ -68,16 +67,26 @@ impl Applier {
             (self.pending, self.reader) = Default::default();
             return;
         }
-        let broken: HashSet<&Path> = contents.errors.iter().map(|error| Path::new(&error.file)).collect();
-        let hashes: HashMap<_, _> = contents.manifests.iter().map(|manifest| (&manifest.key, &manifest.hash)).collect();
-        // A file that cannot be read still speaks for its objects.
-        self.applied.retain(|key, Applied { hash, file }| {
-            hashes.get(key).is_some_and(|new| *new == hash)
-                || Path::new(file).ancestors().any(|path| broken.contains(path))
+        self.applied.retain(|key, Applied { hash, file, .. }| match contents.described.get(key) {
+            Some(new) if new.hash == *hash => {
+                file.clone_from(&new.file);
+                true
+            }
+            _ => contents.is_broken(file),
         });
         self.pending = std::mem::take(&mut contents.manifests);
         self.pending.retain(|manifest| !self.applied.contains_key(&manifest.key));
         self.reader = std::mem::take(&mut contents.reader);
+    }
+
+    /// Returns whether all documents of a file are in effect, so that it need not be parsed again.
+    pub(crate) fn has_applied(&self, file: &Summary) -> bool {
+        file.objects.iter().all(|object| self.applied.get(&object.key).is_some_and(|it| it.hash == object.hash))
+    }
+
+    /// Returns the UIDs of the objects that are in effect.
+    pub(crate) fn uids(&self) -> impl Iterator<Item = &str> {
+        self.applied.values().map(|applied| applied.uid.as_str())
     }
 
     pub(crate) fn is_done(&self) -> bool {
@@ -85,18 +94,18 @@ impl Applier {
     }
 
     /// Tries each pending manifest once. If that stalls, `on_stall` gets the remarks so far, and the pass goes on.
-    pub(crate) async fn pass(&mut self, client: &Client, on_stall: impl Fn(Vec<Remark>)) -> Pass {
+    pub(crate) async fn pass(&mut self, client: &Client, marks: &Marks, on_stall: impl Fn(Vec<Remark>)) -> Pass {
         let (mut outcomes, mut waited, before) = (Vec::new(), Duration::ZERO, self.pending.len());
         for rank in self.pending.chunk_by(|a, b| a.rank == b.rank) {
-            let attempts: Vec<_> = rank.iter().map(|manifest| attempt(client, manifest, &self.deadline)).collect();
+            let attempts: Vec<_> =
+                rank.iter().map(|manifest| attempt(client, marks, manifest, &self.deadline)).collect();
             let mut attempts = stream::iter(attempts).buffer_unordered(CONCURRENCY);
-            while let Some((Manifest { document, key, hash, .. }, result, took)) = attempts.next().await {
+            while let Some((Manifest { document, key, hash, file, .. }, result, took)) = attempts.next().await {
                 let was_stalled = waited >= STALLED_AFTER;
                 let findings = match result {
                     Ok(Sent::Withheld(obstacle)) => vec![obstacle],
-                    Ok(Sent::Applied(warnings)) => {
-                        let file = self.reader.file_of(document.origin).to_owned();
-                        self.applied.insert(key.clone(), Applied { hash: hash.clone(), file });
+                    Ok(Sent::Applied(uid, warnings)) => {
+                        self.applied.insert(key.clone(), Applied { hash: hash.clone(), file: file.clone(), uid });
                         warnings.into_iter().map(warning).collect()
                     }
                     Err(status) => {
@@ -125,13 +134,14 @@ impl Applier {
 /// Applies a manifest. Also returns how long its last request took.
 async fn attempt<'a>(
     client: &Client,
+    marks: &Marks,
     manifest: &'a Manifest,
     deadline: &OnceLock<Instant>,
 ) -> (&'a Manifest, Result<Sent, Status>, Duration) {
     let object = &manifest.document.value;
     loop {
         let start = Instant::now();
-        let result = send(client, object).await;
+        let result = send(client, marks, manifest).await;
         let is_transient = result.as_ref().is_err_and(|status| client.is_transient(object, status));
         if !is_transient || *deadline.get_or_init(|| Instant::now() + TRANSIENT_TIMEOUT) <= Instant::now() {
             return (manifest, result, start.elapsed());
@@ -140,9 +150,13 @@ async fn attempt<'a>(
     }
 }
 
-async fn send(client: &Client, object: &Value) -> Result<Sent, Status> {
+async fn send(client: &Client, marks: &Marks, manifest: &Manifest) -> Result<Sent, Status> {
+    let object = &manifest.document.value;
     match obstacles::find(client, object).await? {
         Some(obstacle) => Ok(Sent::Withheld(obstacle)),
-        None => client.apply_as_owner(object).await.map(Sent::Applied),
+        None => {
+            let (uid, warnings) = client.apply_as_owner(object, marks, &manifest.file).await?;
+            Ok(Sent::Applied(uid, warnings))
+        }
     }
 }

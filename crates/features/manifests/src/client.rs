@@ -10,34 +10,45 @@ use apimachinery::{
     Value,
     codec::json,
     fields::items,
-    meta::{Meta, Status, kind_of, names},
+    meta::{GroupKind, Meta, Status, kind_of, names},
     object,
 };
 use auth::User;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use bytes::Bytes;
-use generic_server::pipeline::{
-    Pipeline,
-    client::{self, LocalClient},
+use generic_server::{
+    pipeline::{
+        Pipeline,
+        client::{self, LocalClient},
+    },
+    table,
 };
 use http::{
     Method, Request,
     header::{CONTENT_TYPE, USER_AGENT},
 };
-use registry::printer::{condition, holds};
+use registry::{
+    Lister,
+    printer::{condition, holds},
+};
 use tokio::time::{sleep, timeout};
 use validate::{
     Finding,
     engine::{of_failed_apply, why_unserved},
 };
 
-use crate::ownership;
+use crate::{
+    marks::{Mark, Marks, Seen},
+    ownership,
+};
 
 /// The message for a request that comes too late.
 pub const STOPPED: &str = "the server has stopped";
 
 /// How long an object may take. On the embedded store, a CRD is established when its write returns.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long a search for leftovers waits for an aggregated server.
+const FIND_TIMEOUT: Duration = Duration::from_secs(5);
 /// How often a write is repeated at once if a controller has changed the object meanwhile.
 const CONFLICT_RETRIES: usize = 5;
 /// The size of a response, which may come from an aggregated server.
@@ -55,6 +66,7 @@ pub struct Client {
 struct Response {
     object: Value,
     warnings: Vec<String>,
+    is_created: bool,
 }
 
 impl Client {
@@ -76,15 +88,33 @@ impl Client {
         .await
     }
 
-    /// Like [`apply`](Self::apply), and makes sure that a field is removed when it leaves the manifest.
+    /// Like [`apply`](Self::apply), and makes sure that a field is removed when it leaves the manifest. Marks the object
+    /// as that of `file`, and also returns its UID.
     #[boxed::future]
-    pub(crate) async fn apply_as_owner(&self, object: &Value) -> Result<Vec<String>, Status> {
+    pub(crate) async fn apply_as_owner(
+        &self,
+        object: &Value,
+        marks: &Marks,
+        file: &str,
+    ) -> Result<(String, Vec<String>), Status> {
         in_time(async {
-            let ((path, _), manifest, mut warnings) = (self.locate(object).await?, intent(object), Vec::new());
-            // The previous manifest's fields may still be shared, and this one may lack some of them.
+            let ((path, namespace), manifest, mut warnings) = (self.locate(object).await?, intent(object), Vec::new());
+            let mark = Mark::new(object, namespace.unwrap_or_default(), file);
             let prepared = match self.get(&path).await {
-                Ok(live) if ownership::has_nothing_to_own(&manifest, &live) => return Ok(warnings),
-                Ok(live) => self.take_over(&path, live).await,
+                Ok(live) => {
+                    marks.note(&mark, Seen::Before(&live), self.name).await?;
+                    if ownership::has_nothing_to_own(&manifest, &live) {
+                        marks.note(&mark, Seen::Applied(&live), self.name).await?;
+                        return Ok((Meta::of(&live).uid().to_owned(), warnings));
+                    }
+                    // The previous manifest's fields may still be shared, and this one may lack some of them.
+                    self.take_over(&path, live).await
+                }
+                Err(status) if status.code == 404 => {
+                    // If the store takes no writes, the apply's own refusal says why.
+                    let _ = marks.note(&mark, Seen::Missing, self.name).await;
+                    Ok(())
+                }
                 Err(status) => Err(status),
             };
             match prepared {
@@ -96,10 +126,12 @@ impl Client {
                 }
                 _ => {}
             }
-            let response = self.apply_at(&path, &manifest).await?;
-            self.take_over(&path, response.object).await?;
-            warnings.extend(response.warnings);
-            Ok(warnings)
+            let Response { object: live, warnings: sent, is_created } = self.apply_at(&path, &manifest).await?;
+            marks.note(&mark, if is_created { Seen::Created(&live) } else { Seen::Applied(&live) }, self.name).await?;
+            let uid = Meta::of(&live).uid().to_owned();
+            self.take_over(&path, live).await?;
+            warnings.extend(sent);
+            Ok((uid, warnings))
         })
         .await
     }
@@ -107,6 +139,53 @@ impl Client {
     /// Returns the object that has a manifest's kind and name.
     pub(crate) async fn live(&self, object: &Value) -> Result<Value, Status> {
         in_time(async { self.get(&self.locate(object).await?.0).await }).await
+    }
+
+    /// Returns the object that a reference names, in any version, unless it is gone or its kind is not served.
+    pub(crate) async fn find(&self, reference: &Value) -> Result<Option<Value>, Status> {
+        let meta = Meta::of(reference);
+        if let Some((_, lister)) = self.stored(&kind_of(reference).group_kind())? {
+            let namespace = if lister.row.namespaced { meta.namespace() } else { "" };
+            return lister.value_in_store(namespace, meta.name()).await;
+        }
+        match timeout(FIND_TIMEOUT, self.live(reference)).await {
+            Ok(Err(status)) if matches!(status.code, 400 | 404) => Ok(None),
+            Ok(live) => live.map(Some),
+            Err(_) => Err(Status::timeout("it was not found in time", 0)),
+        }
+    }
+
+    /// Returns a served `apiVersion` and the lister of a kind, if this server stores it.
+    ///
+    /// # Errors
+    /// 503 until the CRDs are loaded.
+    pub(crate) fn stored(&self, kind: &GroupKind) -> Result<Option<(String, Arc<Lister>)>, Status> {
+        let tables = table::loaded(&self.kinds.0)?;
+        let rows = tables.iter().filter_map(|table| table.group(&kind.group)).flat_map(|rows| rows.entries());
+        let served =
+            rows.filter(|it| it.row.kind == kind.kind).filter_map(|it| Some((&it.row, it.registry.as_ref()?.lister())));
+        // The storage version needs no conversion webhook.
+        Ok(served.min_by_key(|(row, lister)| row.version != lister.row.version).map(|(row, lister)| {
+            let slash = if row.group.is_empty() { "" } else { "/" };
+            (format!("{}{slash}{}", row.group, row.version), lister.clone())
+        }))
+    }
+
+    /// Deletes an object and its dependents, unless it has been replaced or changed since it had this metadata.
+    pub(crate) async fn delete(&self, reference: &Value, seen: Meta<'_>) -> Result<(), Status> {
+        let options = object! {
+            "apiVersion" => "v1",
+            "kind" => "DeleteOptions",
+            "propagationPolicy" => "Background",
+            "preconditions" => object! { "uid" => seen.uid(), "resourceVersion" => seen.resource_version() },
+        };
+        in_time(async { self.send(Method::DELETE, &self.locate(reference).await?.0, Some(&options)).await.map(drop) })
+            .await
+    }
+
+    /// Returns the field manager.
+    pub(crate) fn name(&self) -> &'static str {
+        self.name
     }
 
     /// Returns whether an object's kind is served, and has namespaces.
@@ -269,8 +348,8 @@ impl Client {
             Status::new(code.as_u16(), "", code.to_string())
         });
         let response = client.max_response(MAX_RESPONSE).send(request.header(USER_AGENT, self.name), body).await?;
-        let warnings = response.warnings();
-        Ok(Response { object: json::decode(&response.read().await?).unwrap_or_default(), warnings })
+        let (warnings, is_created) = (response.warnings(), response.is_created());
+        Ok(Response { object: json::decode(&response.read().await?).unwrap_or_default(), warnings, is_created })
     }
 }
 

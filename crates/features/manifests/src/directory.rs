@@ -26,6 +26,9 @@ use crate::{
     applier::Applier,
     client::Client,
     contents::{self, Contents},
+    marks::Marks,
+    pruner::{Leftover, Pruner},
+    summaries::Summaries,
 };
 
 const TASK: &str = "manifests-dir";
@@ -37,10 +40,13 @@ const MAX_BACKOFF: Duration = Duration::from_secs(15);
 /// A directory of manifests that a server follows.
 pub struct ManifestsDir {
     path: PathBuf,
+    /// `--manifests-prune`.
+    prunes: bool,
     /// What the start has read, until the task takes it.
     initial: Mutex<Option<Contents>>,
-    server: OnceLock<(Client, Tasks)>,
+    server: OnceLock<(Client, Marks, Tasks)>,
     problems: Mutex<Problems>,
+    leftovers: Mutex<Vec<Leftover>>,
 }
 
 /// What keeps manifests from being in effect.
@@ -71,18 +77,29 @@ impl ManifestsDir {
     /// # Errors
     /// It is missing, has a kustomization, or a file cannot be read or parsed.
     #[boxed::future]
-    pub async fn open(given: &Path) -> Result<Arc<Self>, OpenError> {
+    pub async fn open(given: &Path, prunes: bool) -> Result<Arc<Self>, OpenError> {
         let failed = |error| OpenError::Directory(given.to_owned(), error);
         let path = given.read_dir().and_then(|_| std::path::absolute(given)).map_err(failed)?;
-        let directory = Self { path, initial: Mutex::default(), server: OnceLock::new(), problems: Mutex::default() };
-        let contents = directory.blocking(Contents::read).await.map_err(|error| failed(error.into()))?;
+        let directory = Self {
+            path,
+            prunes,
+            leftovers: Mutex::default(),
+            initial: Mutex::default(),
+            server: OnceLock::new(),
+            problems: Mutex::default(),
+        };
+        let mut contents = directory
+            .blocking(|path| Contents::read(path, Summaries::new()))
+            .await
+            .map_err(|error| failed(error.into()))?;
         if let Some(first) = contents.kustomizations.first().or(contents.errors.first()) {
             // A warning may be about the error's cause, such as a byte order mark before a key.
             warn(&contents.warnings);
             return Err(OpenError::Files(first.clone(), contents.kustomizations.len() + contents.errors.len()));
         }
         directory.report(&contents);
-        *directory.initial.lock() = Some(Contents { warnings: Vec::new(), ..contents });
+        contents.warnings.clear();
+        *directory.initial.lock() = Some(contents);
         Ok(Arc::new(directory))
     }
 
@@ -97,8 +114,8 @@ impl ManifestsDir {
     }
 
     /// Gives the task its server.
-    pub fn connect(&self, client: Client, tasks: Tasks) {
-        self.server.get_or_init(|| (client, tasks));
+    pub fn connect(&self, client: Client, marks: Marks, tasks: Tasks) {
+        self.server.get_or_init(|| (client, marks, tasks));
     }
 
     /// Returns the problems of the last attempt.
@@ -106,19 +123,26 @@ impl ManifestsDir {
         self.problems.lock().clone()
     }
 
+    /// Returns the objects whose manifests are gone.
+    pub fn leftovers(&self) -> Vec<Leftover> {
+        self.leftovers.lock().clone()
+    }
+
     async fn follow(&self, context: &TaskContext) -> TaskResult {
-        let client = self.bootstrapped().await;
+        let (client, marks) = self.bootstrapped().await;
         let changed = Arc::new(Notify::new());
         let (path, notify) = (self.path.clone(), changed.clone());
         let _subscription = reload::on_change(move || contents::stamp(&path), move || notify.notify_one());
         let initial = self.initial.lock().take();
+        let mut applier = Applier::default();
+        let mut pruner = Pruner::new(client, marks, &self.path, self.prunes);
         let mut contents = match initial {
             Some(contents) => contents,
-            None => self.settled().await?,
+            None => self.settled(&applier, Summaries::new()).await?,
         };
-        let mut applier = Applier::default();
         loop {
             applier.update(&mut contents);
+            pruner.update(&contents);
             self.report(&contents);
             // A change waits for the first attempt, unless that stalls: it may be the remedy.
             let tried = Notify::new();
@@ -127,10 +151,10 @@ impl ManifestsDir {
                 tried.notify_one();
             };
             tokio::select! {
-                never = self.retry(&mut applier, client, &on_tried) => match never {},
+                never = self.work(&contents, &mut applier, &mut pruner, &on_tried) => match never {},
                 () = tried.notified().then(|()| self.change(&contents, &changed)) => {}
             }
-            contents = self.settled().await?;
+            contents = self.settled(&applier, std::mem::take(&mut contents.summaries)).await?;
         }
     }
 
@@ -142,32 +166,54 @@ impl ManifestsDir {
     }
 
     /// Waits for the server's own objects, which a manifest may need, and which a policy or a webhook could refuse.
-    async fn bootstrapped(&self) -> &Client {
+    async fn bootstrapped(&self) -> (&Client, &Marks) {
         loop {
-            if let Some((client, tasks)) = self.server.get()
+            if let Some((client, marks, tasks)) = self.server.get()
                 && tasks.status().iter().all(|task| task.state == State::Ready || task.name == TASK)
             {
-                return client;
+                return (client, marks);
             }
             sleep(Duration::from_millis(10)).await;
         }
     }
 
-    async fn retry(&self, applier: &mut Applier, client: &Client, on_tried: &(dyn Fn() + Sync)) -> Infallible {
+    /// Applies and prunes, until nothing is left to do for these contents.
+    async fn work(
+        &self,
+        contents: &Contents,
+        applier: &mut Applier,
+        pruner: &mut Pruner<'_>,
+        on_tried: &(dyn Fn() + Sync),
+    ) -> Infallible {
         let mut backoff = supervisor::Backoff::new(INITIAL_BACKOFF, MAX_BACKOFF);
+        self.apply(applier, on_tried).await;
         loop {
-            self.apply(applier, client, on_tried).await;
-            if applier.is_done() {
-                return std::future::pending().await;
+            match pruner.survey(contents, applier).await {
+                Ok(leftovers) => {
+                    let is_done = leftovers.is_empty() && applier.is_done();
+                    *self.leftovers.lock() = leftovers;
+                    if is_done {
+                        return std::future::pending().await;
+                    }
+                }
+                Err(status) => {
+                    tracing::warn!(error = status.message, "cannot look for leftovers of manifests, retrying")
+                }
             }
-            sleep(backoff.step()).await;
+            if applier.is_done() {
+                sleep(pruner.interval()).await;
+            } else {
+                sleep(backoff.step()).await;
+                self.apply(applier, on_tried).await;
+            }
         }
     }
 
     /// Applies what can be applied now. Calls `on_tried` at the end, and also at a stall, because a backend may be
     /// waiting for the server to be ready.
-    async fn apply(&self, applier: &mut Applier, client: &Client, on_tried: &(dyn Fn() + Sync)) {
+    async fn apply(&self, applier: &mut Applier, on_tried: &(dyn Fn() + Sync)) {
         const REFUSED: &str = "cannot apply a manifest, retrying";
+        let Some((client, marks, _)) = self.server.get() else { return };
         let is_error = |remark: &Remark| remark.severity == Severity::Error;
         let on_stall = |mut remarks: Vec<Remark>| {
             let known = &mut self.problems.lock().objects;
@@ -178,7 +224,7 @@ impl ManifestsDir {
             on_tried();
         };
         loop {
-            let pass = applier.pass(client, on_stall).await;
+            let pass = applier.pass(client, marks, on_stall).await;
             let (errors, warnings): (Vec<_>, Vec<_>) = pass.remarks.into_iter().partition(is_error);
             warn(&warnings);
             if pass.accepted > 0 {
@@ -205,18 +251,23 @@ impl ManifestsDir {
     }
 
     /// Reads the directory once nothing in it is being written.
-    async fn settled(&self) -> Result<Contents, JoinError> {
+    async fn settled(&self, applier: &Applier, mut known: Summaries) -> Result<Contents, JoinError> {
         loop {
             let before = self.blocking(contents::stamp).await?;
             sleep(SETTLE).await;
-            let contents = self.blocking(Contents::read).await?;
+            known.retain(|_, file| applier.has_applied(file));
+            let contents = self.blocking(move |path| Contents::read(path, known)).await?;
             if self.blocking(contents::stamp).await? == before {
                 return Ok(contents);
             }
+            known = contents.summaries;
         }
     }
 
-    async fn blocking<T: Send + 'static>(&self, work: fn(&Path) -> T) -> Result<T, JoinError> {
+    async fn blocking<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Path) -> T + Send + 'static,
+    ) -> Result<T, JoinError> {
         let path = self.path.clone();
         spawn_blocking(move || work(&path)).await
     }

@@ -26,6 +26,12 @@ pub(crate) fn exclusive(object: &Value, manager: &str) -> Option<Vec<Value>> {
     (after != before).then_some(after)
 }
 
+/// Returns whether `manager` has applied an object, and all other writes went through subresources.
+pub(crate) fn is_only_writer(object: &Value, manager: &str) -> bool {
+    let mut writers = items(object, MANAGED_FIELDS).iter().filter(|entry| entry.get("subresource").is_none());
+    writers.next().and_then(applier) == Some(manager) && writers.next().is_none()
+}
+
 fn applier(entry: &Value) -> Option<&str> {
     if entry.str_at(&["operation"]) == Some("Apply") { entry.str_at(&["manager"]) } else { None }
 }

@@ -4,12 +4,14 @@
 //! responds with a `report` as JSON. The command turns that into text or HTML with `render`.
 
 mod checks;
+mod leftovers;
 mod page;
 mod redact;
 mod render;
 mod report;
 mod units;
 
+pub use leftovers::Leftover;
 pub use page::{PATH, Server, Sources, WINDOW_SECONDS};
 pub use render::{to_html, to_json, to_text};
 pub use report::{Problem, Report};

@@ -38,6 +38,7 @@ use crate::{
         resources::Resources,
         stores, symptoms, tasks, webhooks,
     },
+    leftovers::{Leftover, Leftovers},
     render::to_json,
     report::{Problem, Report},
 };
@@ -86,7 +87,7 @@ impl Server {
     }
 }
 
-type Source = Box<dyn Fn() -> Vec<Problem> + Send + Sync>;
+type Source<T = Problem> = Box<dyn Fn() -> Vec<T> + Send + Sync>;
 
 /// What reports are made from, and the endpoint that serves them. It is filled while the server is built. Clones share
 /// their content.
@@ -95,12 +96,18 @@ pub struct Sources {
     server: Arc<OnceLock<Server>>,
     webhooks: Arc<OnceLock<WebhookInventory>>,
     others: Arc<Mutex<Vec<Source>>>,
+    leftovers: Arc<OnceLock<Source<Leftover>>>,
 }
 
 impl Sources {
     /// Adds a source of problems. Each report calls it, so it must not block.
     pub fn add(&self, source: impl Fn() -> Vec<Problem> + Send + Sync + 'static) {
         self.others.lock().push(Box::new(source));
+    }
+
+    /// Sets the source of the objects whose manifests are gone, unless it is set. It must not block.
+    pub fn set_leftovers(&self, source: impl Fn() -> Vec<Leftover> + Send + Sync + 'static) {
+        self.leftovers.get_or_init(|| Box::new(source));
     }
 
     /// Sets the admission webhooks, unless they are set.
@@ -131,6 +138,7 @@ impl Sources {
             time: now.text(TimeForm::Seconds),
             uptime_seconds: server.started.elapsed().as_secs() as i64,
             authorization_is_off: server.authorization_is_off,
+            leftovers: Leftovers::new(self.leftovers.get().map(|source| source()).unwrap_or_default()),
             ..Report::default()
         };
         symptoms::check(server.metrics.traffic(), window, &mut report);

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use generic_server::metrics::{ClientTraffic, Counts, RefusedRequests};
 use serde::{Deserialize, Serialize};
 
-use crate::redact::redacted;
+use crate::{leftovers::Leftovers, redact::redacted};
 
 /// The number of problems of one kind that are listed, and of further subjects of one problem.
 pub(crate) const MAX_LISTED: usize = 20;
@@ -29,6 +29,8 @@ pub struct Report {
     pub(crate) refused_requests: Vec<RefusedRequests>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) omitted_refused_requests: Option<usize>,
+    #[serde(default, skip_serializing_if = "Leftovers::is_empty")]
+    pub(crate) leftovers: Leftovers,
     /// Whether every authenticated user may do anything.
     #[serde(default)]
     pub(crate) authorization_is_off: bool,

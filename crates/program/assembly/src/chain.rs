@@ -98,7 +98,7 @@ impl Assembled<'_> {
         pipeline_slot.open(&server.pipeline);
         assembly.connect(&mut server, &storage)?;
         if let Some(directory) = manifests {
-            assembly.connect_manifests(directory, &server);
+            assembly.connect_manifests(directory, &server, &storage.backing);
         }
         Ok(server)
     }

@@ -8,7 +8,7 @@ use std::sync::{
 use integration_tests::{Answer, Server, Webhook};
 use serde_json::{Value, json};
 
-use super::{WIDGETS_CRD, becomes, get, map, prepare, problems, value, write};
+use super::{WIDGETS_CRD, becomes, get, map, prepare, problems, pruning, value, write};
 use crate::kube_rs;
 
 const COUNT: usize = 200;
@@ -103,7 +103,8 @@ fn webhook_follows_its_backend() {
 #[test]
 #[ignore = "needs kubectl"]
 fn object_waits_for_aggregated_server() {
-    let mut server = prepare(&[]);
+    let mut server = prepare(&["--manifests-prune"]);
+    server.set_env(pruning::DELAY, "1");
     server.run();
     server.terminate();
     let mut backend = Server::prepare();
@@ -126,4 +127,7 @@ fn object_waits_for_aggregated_server() {
     backend.kubectl_with(&["apply", "-f", "-"], WIDGETS_CRD);
     has_no_problems(&server);
     assert_eq!(get(&backend, "/apis/example.com/v1/namespaces/default/widgets/one")["spec"]["size"], 3);
+
+    write(&server, "a.yaml", &format!("{api}\n---\n{service}"));
+    pruning::is_left(&server, "Widget default/one", "an aggregated server keeps it");
 }

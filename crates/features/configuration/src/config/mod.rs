@@ -133,6 +133,8 @@ pub struct Config {
     pub is_read_only: bool,
     /// `--manifests-dir`.
     pub manifests_dir: Option<PathBuf>,
+    /// `--manifests-prune`.
+    pub prunes_manifests: bool,
     /// `--idle-exit`, unless it is off.
     pub idle_exit: Option<Duration>,
     /// The command line, which a start saves for the subcommands.
@@ -247,6 +249,7 @@ impl Config {
             recording,
             is_read_only: false,
             manifests_dir: path(flags, "manifests-dir"),
+            prunes_manifests: flags.bool("manifests-prune"),
             idle_exit: idle::timeout(flags),
             record: Record::of(flags),
             without_effect: flags.without_effect().collect(),

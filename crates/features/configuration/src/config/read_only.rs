@@ -7,13 +7,14 @@ use super::{Config, Findings};
 use crate::record::Record;
 
 /// The flags whose settings [`Config::into_read_only`] drops.
-const IGNORED: [&str; 10] = [
+const IGNORED: [&str; 11] = [
     "activity-report",
     "backup-dir",
     "backup-url",
     "controllers",
     "debug-socket-path",
     "manifests-dir",
+    "manifests-prune",
     "migrate-custom-resources",
     "peer-ca-file",
     "permit-port-sharing",
@@ -55,6 +56,7 @@ impl Config {
         self.custom_resources.migrates = false;
         self.simulation.nodes = 0;
         self.manifests_dir = None;
+        self.prunes_manifests = false;
         self.recording.activity_report = None;
         self.debug_socket = None;
         self.backups.schedule = None;

@@ -107,6 +107,13 @@ impl Storage {
         if !history.is_zero() && !servers.is_empty() {
             findings.error("--history is for the embedded store, and --etcd-servers chooses etcd");
         }
+        // During a rollout, a replica with the old files would delete what another has created from the new ones.
+        if flags.bool("manifests-prune") && !servers.is_empty() {
+            findings.error("--manifests-prune is for the embedded store, and --etcd-servers chooses etcd");
+        }
+        if flags.bool("manifests-prune") && flags.text("manifests-dir").is_empty() {
+            findings.error("--manifests-prune needs --manifests-dir");
+        }
         super::backup::validate(flags, findings);
         let (ca, certificate) = values::etcd_tls(flags, findings);
         Self {

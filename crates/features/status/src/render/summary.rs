@@ -117,6 +117,7 @@ pub(super) fn facts(report: &Report) -> Vec<(&'static str, String)> {
     if report.pending_deletions > 0 {
         facts.push(("Deletions", format!("{} in progress", report.pending_deletions)));
     }
+    facts.extend(report.leftovers.lines().map(|line| ("Left over", line)));
     facts.extend(report.not_covered.iter().map(|what| ("Not covered", what.clone())));
     facts
 }

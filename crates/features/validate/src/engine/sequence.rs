@@ -8,7 +8,7 @@ use apimachinery::{
     meta::{Meta, kind_of},
 };
 
-use super::order::{Parameters, Stage, defined_kind};
+use super::order::{ADMISSION, Parameters, Stage, defined_kind};
 
 /// A document's place in the order. Documents of one rank may be applied together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -45,4 +45,27 @@ pub fn ranks(objects: &[&Value]) -> Vec<Rank> {
         Rank { is_postponed, stage }
     };
     objects.iter().zip(stages).map(rank).collect()
+}
+
+/// Returns the part of an object that [`ranks`] reads, which can stand in for it.
+pub fn essence(object: &Value) -> Value {
+    const READ: [&[&str]; 7] = [
+        &["apiVersion"],
+        &["kind"],
+        &["metadata", "name"],
+        &["metadata", "namespace"],
+        &["metadata", "labels"],
+        &["spec", "group"],
+        &["spec", "names", "kind"],
+    ];
+    if kind_of(object).group == ADMISSION {
+        return object.clone();
+    }
+    let mut essence = Value::object();
+    for path in READ {
+        if let Some(value) = object.at(path) {
+            essence.set(path, value.clone());
+        }
+    }
+    essence
 }

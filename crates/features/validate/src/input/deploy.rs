@@ -8,7 +8,7 @@ use std::{
 use apimachinery::Value;
 
 use super::{
-    Input, InputError, Locator, MAX_DOCUMENTS, Reader,
+    Input, InputError, Locator, MAX_BYTES, MAX_DOCUMENTS, Reader,
     file::SourceFile,
     parse, split,
     walk::{self, Candidate, Kind},
@@ -68,6 +68,11 @@ impl Listing {
         self.0.iter().map(|candidate| &candidate.path)
     }
 
+    /// Takes out the files for which `is_wanted` holds, in their order.
+    pub fn take(&mut self, mut is_wanted: impl FnMut(&Path) -> bool) -> Listing {
+        Listing(self.0.extract_if(.., |candidate| is_wanted(&candidate.path)).collect())
+    }
+
     /// Reads the files.
     ///
     /// # Errors
@@ -82,6 +87,11 @@ fn anywhere() -> Boundary {
 }
 
 impl Reader {
+    /// Returns whether the limits leave room for further bytes and documents.
+    pub fn has_room_for(&self, bytes: usize, documents: usize) -> bool {
+        self.bytes + bytes <= MAX_BYTES && self.entries.len() + documents <= MAX_DOCUMENTS
+    }
+
     /// Returns the name of a document's file.
     pub fn file_of(&self, origin: Origin) -> &str {
         self.name(origin)

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use admission::RestMapper;
 use anyhow::{Context as _, Result};
 use generic_server::server::PreparedServer;
-use manifests::{Client, ManifestsDir, Problems};
+use manifests::{Client, Leftover, ManifestsDir, Marks, Problems};
+use registry::Backing;
 use status::Problem;
 
 use super::assembly::Assembly;
@@ -17,12 +18,15 @@ impl Assembly<'_> {
     /// Reads the directory, if there is one.
     pub(super) async fn manifests(&self) -> Result<Option<Arc<ManifestsDir>>> {
         let Some(path) = &self.config.manifests_dir else { return Ok(None) };
-        self.environment.step(ManifestsDir::open(path).await.context("--manifests-dir"))
+        self.environment.step(ManifestsDir::open(path, self.config.prunes_manifests).await.context("--manifests-dir"))
     }
 
     /// Lets the directory write to the server, and report to `status`.
-    pub(super) fn connect_manifests(&self, directory: Arc<ManifestsDir>, server: &PreparedServer) {
-        directory.connect(Client::new(&server.pipeline, RestMapper(self.tables.all()), MANAGER), server.tasks.clone());
+    pub(super) fn connect_manifests(&self, directory: Arc<ManifestsDir>, server: &PreparedServer, backing: &Backing) {
+        let client = Client::new(&server.pipeline, RestMapper(self.tables.all()), MANAGER);
+        directory.connect(client, Marks::new(backing), server.tasks.clone());
+        let (source, shown) = (directory.clone(), |Leftover { object, reason }| status::Leftover { object, reason });
+        self.status.set_leftovers(move || source.leftovers().into_iter().map(shown).collect());
         self.status.add(move || problems(directory.problems()));
     }
 }
