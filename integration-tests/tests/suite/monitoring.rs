@@ -3,6 +3,8 @@
 pub(crate) mod faults;
 mod prometheus;
 
+use std::collections::BTreeSet;
+
 use apimachinery::{codec::yaml, json};
 use integration_tests::{Etcd, Server, Watch, client_path, isolated};
 use serde_json::Value;
@@ -12,6 +14,8 @@ use self::{faults::Faults, prometheus::Prometheus};
 const DEPLOY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/monitoring");
 const ALERTS: &str = include_str!("../../../deploy/monitoring/alerts.yaml");
 const DASHBOARD: &str = include_str!("../../../deploy/monitoring/dashboard.json");
+const CONFIGURATION: &str = include_str!("../../../deploy/monitoring/prometheus.yaml");
+const GUIDE: &str = include_str!("../../../docs/guides/monitoring.md");
 
 /// The alerts that [`Faults::begin`] causes.
 const CAUSED: [&str; 7] = [
@@ -94,6 +98,7 @@ fn check(server: &Server, absent: &[&str]) -> Prometheus {
         queries.retain(|query| prometheus.has_data(query) == absent.iter().any(|metric| query.contains(metric)));
         queries.clone()
     });
+    assert!(!prometheus.has_data("apiserver_request_duration_seconds_bucket"));
 
     faults.remove_apiservice();
     prometheus.wait_for("recovery", || Vec::from_iter(prometheus.firing().take("APIServiceUnavailable")));
@@ -175,6 +180,55 @@ fn rules_pass_promtool() {
 fn alerts_are_tested_and_documented() {
     for alert in of_alerts("alert") {
         assert!(include_str!("monitoring/rule_tests.yaml").contains(&format!("alertname=\"{alert}\"")), "{alert}");
-        assert!(include_str!("../../../docs/guides/monitoring.md").contains(&format!("| `{alert}` |")), "{alert}");
+        assert!(GUIDE.contains(&format!("| `{alert}` |")), "{alert}");
     }
+}
+
+/// Returns the metrics that a query reads.
+fn metrics_of(query: &str) -> Vec<String> {
+    const KEYWORDS: [&str; 4] = ["and", "bool", "or", "unless"];
+    let (mut metrics, mut rest) = (Vec::new(), query);
+    let after = |text: &str, end: char| text.find(end).expect("it is closed") + 1;
+    while let Some(first) = rest.chars().next() {
+        let word = &rest[..rest.find(|c: char| !c.is_alphanumeric() && c != '_').unwrap_or(rest.len())];
+        let next = rest[word.len()..].trim_start();
+        let length = match first {
+            '{' => after(rest, '}'),
+            '[' => after(rest, ']'),
+            _ if ["by", "on", "without", "ignoring"].contains(&word) => after(rest, ')'),
+            _ => {
+                let is_function = next.starts_with('(') || next.starts_with("by ");
+                if first.is_alphabetic() && !is_function && !KEYWORDS.contains(&word) {
+                    metrics.push(word.to_owned());
+                }
+                word.len().max(1)
+            }
+        };
+        rest = &rest[length..];
+    }
+    assert!(!metrics.is_empty(), "{query}");
+    metrics
+}
+
+#[test]
+fn scrape_keeps_exactly_what_is_read() {
+    /// The guide recommends alerts of the user's own on these.
+    const RECOMMENDED: [&str; 3] = [
+        "apiserver_outbound_certificate_expiration_timestamp_seconds",
+        "kube_apiserver_clusterip_allocator_available_ips",
+        "kube_apiserver_nodeport_allocator_available_ports",
+    ];
+    assert!(RECOMMENDED.iter().all(|metric| GUIDE.contains(metric)));
+    let queries = [dashboard_queries(), of_alerts("expr")].concat();
+    let mut read: BTreeSet<_> = queries.iter().flat_map(|query| metrics_of(query)).collect();
+    read.extend(RECOMMENDED.map(str::to_owned));
+    // Prometheus adds it after the rules.
+    read.remove("up");
+
+    let file = json::encode(&yaml::decode(CONFIGURATION.as_bytes()).expect("YAML"));
+    let file: Value = serde_json::from_slice(&file).expect("JSON");
+    let [rule] = items(&file["scrape_configs"][0]["metric_relabel_configs"]) else { panic!("one rule: {file}") };
+    assert!(rule["action"] == "keep" && rule["source_labels"] == serde_json::json!(["__name__"]), "{rule}");
+    let kept: BTreeSet<_> = rule["regex"].as_str().expect("names").split('|').map(str::to_owned).collect();
+    assert_eq!(kept, read);
 }
