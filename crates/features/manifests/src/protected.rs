@@ -18,15 +18,18 @@ const KINDS: [(&str, &str); 4] = [
     ("", "PersistentVolumeClaim"),
 ];
 
+/// The UIDs of owners, each with the name of a protected object that it would take along.
+pub(crate) type Owners = HashMap<String, String>;
+
 pub(crate) fn is_protected(kind: &GroupKind) -> bool {
     KINDS.contains(&(kind.group.as_str(), kind.kind.as_str()))
 }
 
-/// Returns the UIDs of the direct and indirect owners of protected objects, each with the name of one of those.
+/// Returns the direct and indirect owners of protected objects.
 ///
 /// # Errors
 /// One of these objects or owners cannot be read.
-pub(crate) async fn owners(client: &Client) -> Result<HashMap<String, String>, Status> {
+pub(crate) async fn owners(client: &Client) -> Result<Owners, Status> {
     // References, each with the namespace of its dependent and the protected object.
     let mut pending: Vec<(Value, String, String)> = Vec::new();
     for (group, kind) in KINDS {

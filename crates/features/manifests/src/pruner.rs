@@ -22,7 +22,7 @@ use crate::{
     doubts::Doubts,
     key::Key,
     marks::{Mark, Marks},
-    protected::{self, is_protected, named},
+    protected::{self, Owners, is_protected, named},
 };
 
 /// How long a manifest must have been gone.
@@ -89,7 +89,7 @@ pub(crate) struct Pruner<'a> {
     /// Since when each manifest has been gone beyond doubt. A start and a restore begin anew.
     absent: HashMap<Key, Instant>,
     /// The owners of protected objects, and when they were found.
-    owners: Option<(Result<HashMap<String, String>, Status>, Instant)>,
+    owners: Option<(Result<Owners, Status>, Instant)>,
 }
 
 /// A mark without a manifest.
@@ -233,7 +233,7 @@ impl<'a> Pruner<'a> {
     }
 
     /// Returns the owners of protected objects, provided that the files are still those of `contents`.
-    async fn owners(&mut self, contents: &Contents) -> Result<&HashMap<String, String>, Reason> {
+    async fn owners(&mut self, contents: &Contents) -> Result<&Owners, Reason> {
         let known = match self.owners.take().filter(|(_, found)| found.elapsed() < FRESH) {
             Some(known) => known,
             None => {
