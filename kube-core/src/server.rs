@@ -13,7 +13,7 @@ use generic_server::{
     tasks::Task,
 };
 use outbound::ClientError;
-use registry::{Backing, Listers, Registries, admission::Admission, features::FeatureGate};
+use registry::{Backing, Listers, Registries, Registry, admission::Admission, features::FeatureGate};
 use tokio::sync::watch;
 
 use crate::{
@@ -162,6 +162,12 @@ pub fn build(options: CoreOptions<'_>) -> Result<KubeCore, BuildError> {
 /// Attaches pools and contextual validation to the registries that need them.
 fn with_rules(mut registries: Registries, options: &CoreOptions<'_>, network: &Arc<Network>) -> Registries {
     let CoreOptions { listers, authorizer, .. } = *options;
+    let guard = admission::BudgetGuard {
+        chain: options.admission.clone(),
+        authorizer: authorizer.clone(),
+        budgets: options.backing.settings.budgets.clone(),
+    };
+    registries.change("", "namespaces", |namespaces| Registry::new(namespaces.lister().clone(), Arc::new(guard)));
     let pools = core::services::Pools(network.clone());
     registries.change("", "services", |services| services.reserving(Arc::new(pools)));
     for (plural, devices) in resource::CLAIMED {

@@ -10,6 +10,7 @@ mod aggregation;
 mod audit;
 mod backups;
 mod bad_input;
+mod budgets;
 mod builtin_startup;
 mod cache_consistency;
 mod cbor;

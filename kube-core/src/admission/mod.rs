@@ -2,6 +2,7 @@
 
 mod always_pull_images;
 mod anti_affinity;
+mod budget_guard;
 mod certificates;
 mod claim_resize;
 mod declared_features;
@@ -43,6 +44,7 @@ use apimachinery::{
     meta::{GroupResource, status::Status},
 };
 use auth::Authorizer;
+pub(crate) use budget_guard::BudgetGuard;
 pub use event_rate::EventLimit;
 pub use image_policy::ImagePolicySettings;
 pub use namespace_lifecycle::NamespaceLifecycle;

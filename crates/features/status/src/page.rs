@@ -34,7 +34,7 @@ use crate::{
     checks::{
         alerts, api_services, apis, clients, definitions, deletions, gauges, latencies,
         members::{MemberHistory, SAMPLE_INTERVAL},
-        refusals,
+        namespaces, refusals,
         resources::Resources,
         stores, symptoms, tasks, webhooks,
     },
@@ -139,8 +139,10 @@ impl Sources {
             Resources::read(&server.tables),
             webhooks.list()
         );
+        let budgets = namespaces::read(&resources).await;
         let check = || {
             resources.check(&mut report);
+            namespaces::check(budgets, &mut report);
             let outages = api_services::check(&resources, &mut report);
             gauges::check(&server.metrics.registry().gather(), &outages, now.seconds(), &mut report);
             for source in self.others.lock().iter() {

@@ -44,6 +44,9 @@ pub struct Report {
     pub(crate) webhooks: Option<WebhookCounts>,
     pub(crate) clients: Vec<ClientTraffic>,
     pub(crate) largest_resources: Vec<ResourceSize>,
+    /// Empty on etcd.
+    #[serde(default)]
+    pub(crate) largest_namespaces: Vec<NamespaceSize>,
     /// The deletions that were seen and are not stuck.
     pub(crate) pending_deletions: u64,
     pub(crate) servers: Vec<ChainServer>,
@@ -160,6 +163,16 @@ pub(crate) struct ResourceSize {
     pub(crate) objects: u64,
     /// The size of their JSON.
     pub(crate) bytes: u64,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct NamespaceSize {
+    pub(crate) name: String,
+    pub(crate) objects: u64,
+    /// What they take in the store, which is what the budget bounds.
+    pub(crate) bytes: u64,
+    pub(crate) budget_bytes: Option<u64>,
 }
 
 /// One server of the delegation chain.

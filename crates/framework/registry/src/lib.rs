@@ -17,7 +17,6 @@
 
 pub mod admission;
 pub mod decode;
-mod derived;
 pub mod docs;
 pub mod features;
 pub mod fields;
@@ -27,7 +26,6 @@ mod resolver;
 pub mod resource;
 mod store;
 
-pub use derived::Derived;
 pub use resolver::{Resolver, Unavailable};
 pub use store::*;
 

@@ -8,7 +8,11 @@ use std::{
 use async_trait::async_trait;
 use bytes::Bytes;
 
-use crate::{Error, restores::RestoreGate};
+use crate::{
+    Error,
+    key_groups::{GroupOf, KeyGroups},
+    restores::RestoreGate,
+};
 
 /// A point in the store's history. Each write transaction creates one revision; revisions increase monotonically and
 /// are never reused.
@@ -285,6 +289,12 @@ pub trait Store: Send + Sync + 'static {
 
     /// Returns the number of keys that start with `prefix`.
     async fn count(&self, prefix: &str) -> Result<usize, Error>;
+
+    /// Starts to keep the sizes of groups of keys, unless it has begun: the first call defines the groups. Returns `None`
+    /// if the store cannot.
+    async fn key_groups(&self, _group_of: GroupOf) -> Result<Option<Arc<KeyGroups>>, Error> {
+        Ok(None)
+    }
 
     /// Feeds `sink` every change after revision `after` to keys that start with `prefix`, in order and exactly once.
     /// Fails with [`Error::Compacted`] if that history is gone.

@@ -31,8 +31,7 @@ impl Purpose {
     }
 }
 
-/// What a write asks of a full store. Later variants are refused sooner. A bound that has no reserve, such as a budget
-/// of stored bytes, refuses only [`Demand::Growth`].
+/// What a write asks of a full store. Later variants are refused sooner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Demand {
     /// It adds nothing, or the store could not be emptied without it. It passes as long as it can be written.

@@ -10,6 +10,7 @@ use bytes::Bytes;
 
 use crate::{
     Error, Expect, KeyValue, Range, RangeResult, RangeSummary, RestoreGate, Revision, Sink, Store, StoreStatus, Watch,
+    key_groups::{GroupOf, KeyGroups},
 };
 
 /// A wrapper around another store. Implementors override the methods they need; the rest delegate to the inner store.
@@ -152,6 +153,10 @@ impl<L: Layer> Store for L {
 
     async fn watch(&self, prefix: &str, after: Revision, sink: Arc<dyn Sink>) -> Result<Watch, Error> {
         Layer::watch(self, prefix, after, sink).await
+    }
+
+    async fn key_groups(&self, group_of: GroupOf) -> Result<Option<Arc<KeyGroups>>, Error> {
+        self.inner().key_groups(group_of).await
     }
 
     async fn revision(&self) -> Result<Revision, Error> {

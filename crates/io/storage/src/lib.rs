@@ -25,6 +25,7 @@ mod error;
 pub mod etcd;
 pub mod growth;
 mod guarantees;
+pub mod key_groups;
 mod layer;
 pub mod limits;
 mod member_health;

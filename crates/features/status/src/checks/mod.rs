@@ -9,6 +9,7 @@ pub(crate) mod deletions;
 pub(crate) mod gauges;
 pub(crate) mod latencies;
 pub(crate) mod members;
+pub(crate) mod namespaces;
 pub(crate) mod refusals;
 pub(crate) mod resources;
 pub(crate) mod stores;

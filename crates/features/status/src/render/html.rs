@@ -36,7 +36,16 @@ pub fn to_html(report: &Report) -> String {
         clients = table(&summary::clients(report)),
         facts = summary::facts(report).into_iter().map(fact).collect::<String>(),
         resources = table(&summary::resources(report)),
+        namespaces = namespaces(report),
     )
+}
+
+fn namespaces(report: &Report) -> String {
+    if report.largest_namespaces.is_empty() {
+        return String::new();
+    }
+    let rows = table(&summary::namespaces(report));
+    format!("<h2>Namespaces</h2>\n<section class=\"card wide\"><table>{rows}</table></section>")
 }
 
 /// Escapes the content of an element. No text of a report goes into an attribute.

@@ -3,7 +3,7 @@
 use generic_server::metrics::{ClientTraffic, Counts, RefusedRequests};
 
 use crate::{
-    report::{Backup, Problem, Report, ResourceSize, StoreState, shortened},
+    report::{Backup, NamespaceSize, Problem, Report, ResourceSize, StoreState, shortened},
     units::{counted, duration, latency, size, span},
 };
 
@@ -160,6 +160,13 @@ fn with_program(user: &str, user_agent: &str) -> String {
 pub(super) fn resources(report: &Report) -> Table {
     let row = |it: &ResourceSize| vec![it.name.clone(), it.objects.to_string(), size(it.bytes)];
     table(&["Largest resources", "Objects", "Size"], 1, report.largest_resources.iter().map(row))
+}
+
+pub(super) fn namespaces(report: &Report) -> Table {
+    let row = |it: &NamespaceSize| {
+        vec![it.name.clone(), it.objects.to_string(), size(it.bytes), it.budget_bytes.map_or("none".to_owned(), size)]
+    };
+    table(&["Largest namespaces", "Objects", "Size", "Budget"], 1, report.largest_namespaces.iter().map(row))
 }
 
 fn table(headings: &[&str], numbers_from: usize, rows: impl Iterator<Item = Vec<String>>) -> Table {

@@ -30,7 +30,7 @@ pub fn to_text(report: &Report) -> String {
     }
     lines.push(String::new());
     lines.extend(summary::facts(report).into_iter().map(|(name, value)| format!("{name:<14}{value}")));
-    for table in [summary::clients(report), summary::resources(report)] {
+    for table in [summary::clients(report), summary::resources(report), summary::namespaces(report)] {
         if table.rows.len() > 1 {
             lines.push(String::new());
             lines.extend(aligned(&table));

@@ -13,6 +13,7 @@ use storage::{
 };
 
 use super::{
+    budgets::Budgets,
     codec::StoredForm,
     encoded::{Encoded, Form, ProtobufIfLarge, smaller},
     metrics::Measured,
@@ -131,6 +132,8 @@ pub struct RegistrySettings {
     pub versions: Versions,
     /// Where objects are stored and how they are encoded.
     pub placement: Placement,
+    /// The namespaces' budgets of stored bytes.
+    pub budgets: Budgets,
 }
 
 impl RegistrySettings {
@@ -152,6 +155,7 @@ impl Default for RegistrySettings {
             features: Features::default(),
             versions: Versions::default(),
             placement: Placement::default(),
+            budgets: Budgets::default(),
         }
     }
 }

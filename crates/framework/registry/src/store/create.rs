@@ -20,6 +20,7 @@ use traces::Span;
 use super::{
     Change, Registry, Write, Written, as_sent,
     backend::{Put, Subject},
+    budgets::Addition,
     consult::Turn,
     guaranteed_update::{Attempt, Failure, is_too_large},
     metadata,
@@ -219,6 +220,7 @@ impl Registry {
             metadata::metadata_mut(&mut object).retain(|key, _| !matches!(key, "resourceVersion" | "selfLink"));
         }
         let key = self.key(write.namespace, &name);
+        let subject = Subject { key: &key, name: &name, verb: "create" };
         if self.row.built_in {
             schema::normalize_empty(&self.row.schema, &mut object);
         }
@@ -232,13 +234,21 @@ impl Registry {
             let taken = if is_latest { taken } else { self.entry(&key, ReadAt::Latest).await? };
             return match taken {
                 Some(taken) => Err(self.taken(&name, &object, Some(&taken))),
-                None => Ok(Attempt::Done(Written { bytes: self.form.encode_unstored(&object), created: true })),
+                None => {
+                    self.check_budget(write.namespace, subject, Addition::Object(&stored)).await?;
+                    Ok(Attempt::Done(Written { bytes: self.form.encode_unstored(&object), created: true }))
+                }
             };
+        }
+        if let Err(refusal) = self.check_budget(write.namespace, subject, Addition::Object(&stored)).await {
+            // Clients that create what may exist rely on the conflict.
+            let taken = self.backend.get(self, subject).await?;
+            return taken.map(|taken| Attempt::Conflict(Some(taken))).ok_or(refusal);
         }
         let then = self.encode_sequel(held.sequel(&object).await, object).await;
         held.writing();
         let put = Put { value: stored.clone(), then, expect: Expect::Absent, ttl: self.ttl() };
-        let put = self.backend.put(self, Subject { key: &key, name: &name, verb: "create" }, put);
+        let put = self.backend.put(self, subject, put);
         let answer = {
             let put = pin!(put);
             let put = pin!(storage::on_waiting_create(put, || held.waits_in_doubt()));

@@ -11,6 +11,7 @@ use apimachinery::{
 use super::{
     Registry, Write, Written,
     backend::{Put, Subject},
+    budgets::Addition,
     guaranteed_update::{Attempt, GuaranteedUpdate, State},
     metadata,
 };
@@ -91,6 +92,8 @@ impl Registry {
         change(&mut new)?;
         let stored = self.form.encode_normalized(&mut new);
         let subject = Subject { key, name, verb: "update" };
+        let addition = Addition::Change { current: &current, stored: &stored, is_release: false };
+        self.check_budget(Meta::of(&new).namespace(), subject, addition).await?;
         let is_unchanged = metadata::unchanged(&new, &current.value);
         if dry_run
             || is_unchanged && (current.is_latest || self.backend.holds(self, subject, &current, &stored).await?)

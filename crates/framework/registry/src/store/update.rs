@@ -20,6 +20,7 @@ use traces::Span;
 use super::{
     Previous, Registry, Write, Written, as_sent,
     backend::{Put, Subject},
+    budgets::Addition,
     consult::Turn,
     guaranteed_update::{Attempt, Current, GuaranteedUpdate, State, is_too_large},
     hidden_spec,
@@ -304,6 +305,9 @@ impl Registry {
             };
             return self.finish(write, subject, written, current).await;
         }
+        let is_release = releases(&new, &stored, current);
+        let addition = Addition::Change { current, stored: &stored, is_release };
+        self.check_budget(write.namespace, subject, addition).await?;
         let spared = write.options.dry_run
             || self.same_as_stored(&new, current, &stored)
                 && self.backend.holds(self, subject, current, &stored).await?;
@@ -318,7 +322,7 @@ impl Registry {
         held.writing();
         traces::event("Transaction prepared", |_| {});
         let put = Put { ttl: self.ttl(), ..Put::replacing(current.revision, stored.clone()) };
-        let purpose = if releases(&new, &stored, current) { Purpose::Deletion } else { Purpose::current() };
+        let purpose = if is_release { Purpose::Deletion } else { Purpose::current() };
         let answer = write.audit.timed(Layer::Storage, purpose.of(self.backend.put(self, subject, put))).await;
         held.answered(&answer);
         answer?.try_map(|committed| {

@@ -4,11 +4,17 @@ use std::{
     cmp::Reverse,
     collections::{BTreeMap, BinaryHeap, VecDeque},
     ops::{Bound, Range},
-    sync::Arc,
+    sync::{Arc, OnceLock},
 };
 
 use super::format::Record;
-use crate::{Error, Revision, api::beyond, usage::STORE_HISTORY};
+pub(crate) use crate::key_groups::Size;
+use crate::{
+    Error, Revision,
+    api::beyond,
+    key_groups::{GroupOf, KeyGroups},
+    usage::STORE_HISTORY,
+};
 
 /// The location of a key's value.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,27 +47,10 @@ struct Versions {
     is_cached: bool,
 }
 
-/// A number of current keys, with the bytes of their records and values.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Size {
-    pub(crate) keys: u64,
-    pub(crate) bytes: u64,
-}
-
 impl Size {
     /// Returns the size of what a record leaves current.
     pub(crate) fn of(record: &Record<'_>) -> Size {
         if record.delete { Size::default() } else { Size { keys: 1, bytes: record.stored() } }
-    }
-
-    pub(crate) fn add(&mut self, other: Size) {
-        self.keys += other.keys;
-        self.bytes += other.bytes;
-    }
-
-    fn remove(&mut self, other: Size) {
-        self.keys -= other.keys;
-        self.bytes -= other.bytes;
     }
 }
 
@@ -105,6 +94,8 @@ pub(crate) struct Index {
     /// The current keys, and those of them that no cache has loaded.
     pub(crate) current: Size,
     pub(crate) uncached: Size,
+    /// Unset until somebody asks for them.
+    groups: OnceLock<Arc<KeyGroups>>,
 }
 
 impl Index {
@@ -119,6 +110,7 @@ impl Index {
             stored: 0,
             current: Size::default(),
             uncached: Size::default(),
+            groups: OnceLock::new(),
         }
     }
 
@@ -131,8 +123,13 @@ impl Index {
             self.deadlines.push(Reverse((lifetime.deadline(), revision, key.clone())));
         }
         let bytes = u32::try_from(Size::of(record).bytes).unwrap_or(u32::MAX);
-        self.current.add(Size { keys: last.exists().into(), bytes: bytes.into() });
-        match self.keys.get_mut(&*key) {
+        let size = Size { keys: last.exists().into(), bytes: bytes.into() };
+        self.current.add(size);
+        let known = self.keys.get_mut(&*key);
+        if let Some(groups) = self.groups.get() {
+            groups.replace(&key, known.as_deref().map(Versions::size).unwrap_or_default(), size);
+        }
+        match known {
             Some(versions) => {
                 self.current.remove(versions.size());
                 self.uncached.remove(versions.cache());
@@ -162,6 +159,18 @@ impl Index {
     /// Returns the bytes of a current key's record and value.
     pub(crate) fn size(&self, key: &str) -> Option<u64> {
         self.keys.get(key).filter(|versions| versions.last.exists()).map(|versions| versions.bytes.into())
+    }
+
+    /// Returns the totals by group. The first call defines the groups, and visits every key.
+    pub(crate) fn groups(&self, group_of: GroupOf) -> Arc<KeyGroups> {
+        let count = || {
+            let groups = KeyGroups::new(group_of);
+            for (key, versions) in &self.keys {
+                groups.replace(key, Size::default(), versions.size());
+            }
+            Arc::new(groups)
+        };
+        self.groups.get_or_init(count).clone()
     }
 
     /// Returns the bytes of the records and values that a compaction can drop.

@@ -102,7 +102,9 @@ pub use self::{
 };
 use crate::{
     Error, Expect, KeyValue, Range, RangeResult, RestoreGate, Revision, Sink, Store, StoreStatus, Watch,
-    growth::Purpose, limits,
+    growth::Purpose,
+    key_groups::{GroupOf, KeyGroups},
+    limits,
 };
 
 /// Settings of an embedded store.
@@ -349,6 +351,11 @@ impl Store for Embedded {
     async fn count(&self, prefix: &str) -> Result<usize, Error> {
         self.shared.open()?;
         Ok(self.shared.index().count(prefix))
+    }
+
+    async fn key_groups(&self, group_of: GroupOf) -> Result<Option<Arc<KeyGroups>>, Error> {
+        let shared = self.shared.clone();
+        blocking(move || Ok(Some(shared.index().groups(group_of)))).await
     }
 
     async fn watch(&self, prefix: &str, after: Revision, sink: Arc<dyn Sink>) -> Result<Watch, Error> {

@@ -23,7 +23,8 @@ use kube_core::{allocators::Reconciler, groups::rbac::Rbac, node_authorizer::Nod
 use outbound::egress::Egress;
 use pki::Pki;
 use registry::{
-    Backing, Listers, Placement, Registry, RegistrySettings, Resolver, admission::Admission, features::FeatureGate,
+    Backing, Listers, Placement, Registry, RegistrySettings, Resolver, admission::Admission, budgets::Budgets,
+    features::FeatureGate,
 };
 use revocation::WatchPermissions;
 use storage::cache::Cache;
@@ -191,6 +192,7 @@ impl<'a> Assembly<'a> {
         let family =
             config.services.cluster_ip_ranges.first().map_or(ip::Family::V4, |range| ip::family(range.network));
         let listers = Listers::start(&kube_core::resources_for(&backing.settings, family), &backing);
+        backing.settings.budgets.follow(listers.of("", "namespaces"));
         let resolver =
             listers.services(config.proxying.route_to_endpoints, remotes::to_services(config, egress, &listers));
         Ok(Storage { stores, backing, listers, resolver })
@@ -252,6 +254,7 @@ pub fn registry_settings(config: &Config, placement: Placement) -> RegistrySetti
         features: config.features.features(),
         versions: config.versions,
         placement,
+        budgets: if config.storage.etcd.is_some() { Budgets::unsupported() } else { Budgets::default() },
         deletes_unreadable: config.features.enabled(FeatureGate::AllowUnsafeMalformedObjectDeletion),
         delete_collection_workers: usize::try_from(config.requests.delete_collection_workers).unwrap_or(usize::MAX),
     }

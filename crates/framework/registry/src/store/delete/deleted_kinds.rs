@@ -83,7 +83,7 @@ impl Lister {
         format!("{}/deletedkinds/{group}/{kind}", self.root())
     }
 
-    fn root(&self) -> &str {
+    pub(in crate::store) fn root(&self) -> &str {
         let prefix = self.prefix();
         &prefix[..prefix.len() - self.below_root(prefix).len()]
     }

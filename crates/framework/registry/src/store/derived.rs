@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use apimachinery::meta::status::Status;
 use storage::cache::{CacheEntry, Object, Snapshot};
 
-use crate::Lister;
+use super::Lister;
 
 /// What a reader needs of the objects in one snapshot, such as their parsed form.
 ///
@@ -53,6 +53,16 @@ impl<T> Derived<T> {
         });
         self.snapshot = Some(snapshot.clone());
         changed
+    }
+
+    /// Returns the value of a key, if it has one. An unreadable object is an error.
+    pub(super) fn get(&self, key: &str) -> Option<Result<&T, Status>> {
+        self.values.get(key).map(|value| value.as_ref().map_err(Status::clone))
+    }
+
+    /// Returns whether no key has a value or an error.
+    pub(super) fn is_empty(&self) -> bool {
+        self.values.is_empty()
     }
 
     /// Iterates over the values in key order. As with [`Lister::objects`], an unreadable object is an error.
