@@ -23,7 +23,7 @@ use auth::Authorizer;
 use generic_server::offload;
 use registry::{
     Lister,
-    admission::{Admission, Attributes, Operation, Steps},
+    admission::{Admission, Attributes, Operation, OperationOptions, Steps},
 };
 
 use self::scan::{Judgment, judge, scan};
@@ -83,6 +83,7 @@ impl Admission for Guard {
             return Ok(());
         }
         if Meta::of(new).annotation(LAST_APPLIED).is_some_and(|copy| LAST_APPLIED.len() + copy.len() > ANNOTATIONS_SIZE)
+            && !applies_server_side(a, new)
         {
             warnings.push(too_large(new));
         }
@@ -99,7 +100,7 @@ impl Admission for Guard {
             return Ok(());
         }
         let is_large = |crd: &Value| crd.get("spec").is_some_and(|spec| json::is_longer_than(spec, ANNOTATIONS_SIZE));
-        if self.safeguards.warns && is_large(new) && !a.old.is_some_and(is_large) {
+        if self.safeguards.warns && is_large(new) && !a.old.is_some_and(is_large) && !applies_server_side(a, new) {
             warnings.push(too_large(new));
         }
         match (a.operation, a.old) {
@@ -310,6 +311,14 @@ fn removed_while_served(old: Definition<'_>, new: Definition<'_>) -> Option<Stri
 
 fn not_listed(definition: &Value) -> String {
     format!("{}: its objects were not checked, because {NOT_LISTED}", Meta::of(definition).name())
+}
+
+/// Returns whether the write's field manager uses server-side apply for this CRD.
+fn applies_server_side(a: &Attributes<'_>, definition: &Value) -> bool {
+    let OperationOptions::Write(options) = a.options else { return false };
+    items(definition, &["metadata", "managedFields"]).iter().any(|entry| {
+        entry.str_at(&["operation"]) == Some("Apply") && entry.str_at(&["manager"]) == Some(&options.field_manager)
+    })
 }
 
 fn too_large(definition: &Value) -> String {

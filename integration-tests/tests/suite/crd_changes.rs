@@ -406,6 +406,11 @@ fn known_traps_are_warned_of() {
     );
     let mut large = with_schemas(&[("v1", json!({"type": "object", "description": "x".repeat(256 << 10)}))]);
     assert!(warnings(&send(&large), 201)[0].ends_with("use kubectl apply --server-side"));
+    let path = format!("{CRDS}/{}?fieldManager=a&dryRun=All", large["metadata"]["name"].as_str().expect("a name"));
+    let body = large.to_string();
+    let applied =
+        integration_tests::send(server.port(), "PATCH", &path, "application/apply-patch+yaml", body.as_bytes());
+    assert!(warnings(&applied.expect("an answer"), 201).is_empty());
     large["metadata"]["annotations"] = json!({"kubectl.kubernetes.io/last-applied-configuration": large.to_string()});
     assert!(warnings(&send(&large), 422)[0].ends_with("use kubectl apply --server-side"));
 }
