@@ -5,12 +5,12 @@ use std::{io::Write as _, net::SocketAddr, path::Path};
 use anyhow::{Context as _, Result, anyhow, ensure};
 use apimachinery::{
     config::redact_urls,
-    meta::{TimeForm, Timestamp},
+    meta::{TimeForm, Timestamp, names::dns1123_label},
 };
 use configuration::{config::Config, pem_files::PemFiles, record};
 use flags::{Flag, Parsed, ValueKind};
 use generic_server::config_files::plain_io_error;
-use pki::{ClientCertificate, Cluster, Issued, Pki, User};
+use pki::{ClientCertificate, Cluster, EntryNames, Issued, Pki, User};
 use x509::{Purpose, Roots, pem::Pem};
 
 use super::{
@@ -40,6 +40,13 @@ pub(super) const COMMAND: Command = Command {
             "The server's URL, such as https://api.example.com:6443. Unset: from --external-hostname or \
              --advertise-address, or else as in admin.kubeconfig.",
         ),
+        Flag::new(
+            "cluster-name",
+            ValueKind::String,
+            EntryNames::LOCAL,
+            "What the kubeconfig calls the cluster. Kubeconfigs with different names can be merged.",
+        ),
+        Flag::new("namespace", ValueKind::String, "", "The context's namespace."),
         Flag::new("output", ValueKind::String, "", "A new file to write, with mode 0600. Unset: standard output."),
         Flag::new("list", ValueKind::Bool, "", "List the certificates that this command has issued, and issue none."),
     ],
@@ -68,13 +75,14 @@ const USED: [&str; 12] = [
 fn run(flags: &Parsed) -> Result<()> {
     let all = &record::complete(flags);
     if all.bool("list") {
-        for flag in ["user", "group", "ttl", "server", "output"] {
+        for flag in ["user", "group", "ttl", "server", "cluster-name", "namespace", "output"] {
             ensure!(!all.is_given(flag), "--list cannot be combined with --{flag}");
         }
         return listing::issued(Copies::load(all)?);
     }
     let flags = &record::only(all, &USED);
     let (user, server) = (user(flags)?, server(flags)?);
+    let names = entry_names(flags, &user.name)?;
     PemFiles::check(flags)?;
     let config = Config::from_flags(flags)?;
     let (credentials, not_after) = user.issue(&config.pki())?;
@@ -87,7 +95,7 @@ fn run(flags: &Parsed) -> Result<()> {
         }
         cluster = Cluster { server: url, server_name: None, ..cluster };
     }
-    let text = cluster.kubeconfig(&format!("{}@local", user.name), &user.name, &credentials);
+    let text = cluster.kubeconfig(&names, &credentials);
     match flags.text("output").as_str() {
         "" | "-" => std::io::stdout().write_all(text.as_bytes())?,
         path => create(Path::new(path), &text)?,
@@ -133,6 +141,24 @@ fn user(flags: &Parsed) -> Result<User> {
     let size: usize = user.groups.iter().chain([&user.name]).map(|name| name.len() + 16).sum();
     ensure!(size <= MAX_NAMES_BYTES, "--user and --group are too long for a certificate ({MAX_NAMES_BYTES} bytes)");
     Ok(user)
+}
+
+/// Names the entries, so that those of another cluster or namespace do not replace them in a merge.
+fn entry_names(flags: &Parsed, user: &str) -> Result<EntryNames> {
+    let cluster = flags.text("cluster-name");
+    ensure!(!cluster.is_empty(), "--cluster-name must not be empty");
+    let qualified = format!("{user}@{cluster}");
+    let mut names = EntryNames { context: qualified.clone(), ..EntryNames::local(user) };
+    if cluster != EntryNames::LOCAL {
+        names = EntryNames { cluster, user: qualified, ..names };
+    }
+    let namespace = flags.text("namespace");
+    if !namespace.is_empty() {
+        ensure!(dns1123_label(&namespace).is_empty(), "--namespace: {namespace:?} is not a namespace's name");
+        names.context = format!("{}/{namespace}", names.context);
+        names.namespace = Some(namespace);
+    }
+    Ok(names)
 }
 
 /// Returns the URL in `--server`, and its host.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use manifests::STOPPED;
-use pki::User;
+use pki::{EntryNames, User};
 
 use super::{ControlPlane, ControlPlaneError};
 
@@ -24,7 +24,7 @@ impl ControlPlane {
         let groups = groups.iter().map(|group| (*group).to_owned()).collect();
         let user = User { name: name.to_owned(), groups, lifetime: Duration::from_secs(LIFETIME.into()) };
         let (credentials, _) = user.issue(&self.endpoint.config.pki()).map_err(|error| failed(format!("{error:#}")))?;
-        Ok(self.endpoint.cluster.kubeconfig("local", name, &credentials))
+        Ok(self.endpoint.cluster.kubeconfig(&EntryNames::local(name), &credentials))
     }
 
     /// Returns a kubeconfig with a service account's token and namespace, as its pods have them. The account and the

@@ -129,6 +129,7 @@ mod watches;
 mod webhook_requests;
 mod webhooks;
 mod withdrawal;
+mod without_workloads;
 mod workloads;
 mod workspace;
 mod writes;

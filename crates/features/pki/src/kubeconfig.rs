@@ -23,12 +23,35 @@ pub struct Credentials {
     pub key: Vec<u8>,
 }
 
+/// What a kubeconfig calls its entries. Of those with the same name, a merge keeps only one.
+pub struct EntryNames {
+    /// The cluster's name.
+    pub cluster: String,
+    /// The name of the credentials.
+    pub user: String,
+    /// The context's name.
+    pub context: String,
+    /// The context's namespace, if it has one.
+    pub namespace: Option<String>,
+}
+
+impl EntryNames {
+    /// The name of a cluster that was given none.
+    pub const LOCAL: &str = "local";
+
+    /// Returns the names for a user, with a cluster and a context that are called [`Self::LOCAL`].
+    pub fn local(user: &str) -> Self {
+        EntryNames { cluster: Self::LOCAL.into(), user: user.into(), context: Self::LOCAL.into(), namespace: None }
+    }
+}
+
 impl Cluster {
-    /// Reads the cluster back from a kubeconfig that [`Cluster::kubeconfig`] rendered.
+    /// Reads the cluster back from a kubeconfig that [`Cluster::kubeconfig`] rendered with [`EntryNames::local`].
     pub fn read(path: &Path) -> Option<Self> {
         let document = apimachinery::config::read_document(&std::fs::read(path).ok()?).ok()?;
         let clusters = document.get("clusters")?.as_array()?;
-        let cluster = clusters.iter().find(|entry| entry.str_at(&["name"]) == Some("local"))?.get("cluster")?;
+        let cluster =
+            clusters.iter().find(|entry| entry.str_at(&["name"]) == Some(EntryNames::LOCAL))?.get("cluster")?;
         Some(Cluster {
             server: cluster.str_at(&["server"])?.to_owned(),
             server_name: cluster.str_at(&["tls-server-name"]).map(str::to_owned),
@@ -37,24 +60,26 @@ impl Cluster {
     }
 
     /// Renders a kubeconfig with one context.
-    pub fn kubeconfig(&self, context: &str, user: &str, credentials: &Credentials) -> String {
+    pub fn kubeconfig(&self, names: &EntryNames, credentials: &Credentials) -> String {
         let (certificate, key) = (STANDARD.encode(&credentials.certificate), STANDARD.encode(&credentials.key));
-        self.render(context, user, &format!("client-certificate-data: {certificate}\n    client-key-data: {key}"), None)
+        self.render(names, &format!("client-certificate-data: {certificate}\n    client-key-data: {key}"))
     }
 
     /// Renders a kubeconfig with a bearer token and a default namespace.
     pub fn kubeconfig_with_token(&self, user: &str, token: &str, namespace: &str) -> String {
-        self.render("local", user, &format!("token: {}", scalar(token)), Some(namespace))
+        let names = EntryNames { namespace: Some(namespace.to_owned()), ..EntryNames::local(user) };
+        self.render(&names, &format!("token: {}", scalar(token)))
     }
 
-    fn render(&self, context: &str, user: &str, credentials: &str, namespace: Option<&str>) -> String {
-        let namespace = namespace.map(|name| format!("\n    namespace: {}", scalar(name))).unwrap_or_default();
+    fn render(&self, names: &EntryNames, credentials: &str) -> String {
+        let namespace =
+            names.namespace.as_deref().map(|name| format!("\n    namespace: {}", scalar(name))).unwrap_or_default();
         let server_name = self.server_name.as_ref().map(|name| format!("\n    tls-server-name: {}", scalar(name)));
         format!(
             "apiVersion: v1
 kind: Config
 clusters:
-- name: local
+- name: {cluster}
   cluster:
     server: {server}{server_name}
     certificate-authority-data: {ca}
@@ -65,14 +90,15 @@ users:
 contexts:
 - name: {context}
   context:
-    cluster: local
+    cluster: {cluster}
     user: {user}{namespace}
 current-context: {context}
 ",
             server = scalar(&self.server),
             server_name = server_name.unwrap_or_default(),
-            user = scalar(user),
-            context = scalar(context),
+            cluster = scalar(&names.cluster),
+            user = scalar(&names.user),
+            context = scalar(&names.context),
             ca = STANDARD.encode(&self.authorities),
         )
     }

@@ -32,7 +32,7 @@ pub use expiry::Expiry;
 use generic_server::transport::{CertificateFiles, SniCertificate, TlsOptions};
 pub use issued::{ClientCertificate, ISSUED, Issued};
 pub use key_list::KeyList;
-pub use kubeconfig::{Cluster, Credentials};
+pub use kubeconfig::{Cluster, Credentials, EntryNames};
 use leaf::{Leaf, San};
 pub use lock::DataDirLock;
 pub use options::{Options, RequestHeader, Serving};
@@ -278,7 +278,7 @@ impl Pki {
     fn admin_kubeconfig(&self, address: SocketAddr) -> Result<Option<String>, PkiError> {
         let Some(admin) = &self.admin else { return Ok(None) };
         let (certificate, key) = (store::read(&admin.certificate)?, store::read(&admin.key)?);
-        Ok(Some(self.cluster(address)?.kubeconfig("local", "admin", &Credentials { certificate, key })))
+        Ok(Some(self.cluster(address)?.kubeconfig(&EntryNames::local("admin"), &Credentials { certificate, key })))
     }
 
     fn store_kubeconfig(&self, text: &str) -> Result<PathBuf, PkiError> {

@@ -19,6 +19,8 @@ use crate::flags::FLAGS;
 pub struct Controllers {
     /// `--controllers`.
     pub selection: Selection,
+    /// The flag that has turned them off, if `--controllers` does not decide.
+    pub turned_off_by: Option<&'static str>,
     /// `--root-ca-file`.
     pub root_ca: Option<PathBuf>,
     /// `--cluster-signing-cert-file` and related flags; `None` when unset.
@@ -29,13 +31,16 @@ pub struct Controllers {
     pub(super) signer_bundles: Vec<(&'static str, PathBuf)>,
 }
 
-/// Returns whether the server is a standalone control plane, which runs all controllers unless `--controllers`
-/// overrides that.
+/// Returns the flag which shows that the server is no standalone control plane. One that is runs all controllers,
+/// unless `--controllers` overrides that.
 ///
 /// Upstream requires both of these flags. A command line with either was written for a server without controllers, so a
 /// drop-in replacement must not start deleting and creating objects.
-fn is_standalone(flags: &Parsed) -> bool {
-    flags.list("etcd-servers").is_empty() && !flags.is_given("service-account-issuer")
+fn drop_in_flag(flags: &Parsed) -> Option<&'static str> {
+    if !flags.list("etcd-servers").is_empty() {
+        return Some("etcd-servers");
+    }
+    flags.is_given("service-account-issuer").then_some("service-account-issuer")
 }
 
 impl Controllers {
@@ -47,9 +52,11 @@ impl Controllers {
         if findings.file(flags, "simulation-rules-file").is_some() && simulated_nodes == 0 {
             findings.error("--simulation-rules-file needs --simulate-nodes");
         }
-        let selection = match flags.is_given("controllers") || is_standalone(flags) || simulated_nodes > 0 {
-            true => Selection::parse(&flags.list("controllers")),
-            false => Ok(Selection::default()),
+        let turned_off_by =
+            if flags.is_given("controllers") || simulated_nodes > 0 { None } else { drop_in_flag(flags) };
+        let selection = match turned_off_by {
+            None => Selection::parse(&flags.list("controllers")),
+            Some(_) => Ok(Selection::default()),
         };
         let selection = selection.unwrap_or_else(|unknown| {
             unknown.iter().for_each(|name| findings.error(name.to_string()));
@@ -59,6 +66,7 @@ impl Controllers {
         let authorities = authorities(flags, findings, signing_duration);
         Controllers {
             selection,
+            turned_off_by,
             root_ca: findings.file(flags, "root-ca-file"),
             authorities,
             signing_duration,

@@ -171,15 +171,20 @@ impl Enablement {
     }
 }
 
-/// Normalizes the core group's keys that predate groups. Each stands for the whole version, with or without a resource,
-/// and `api/legacy` is ignored.
+/// Normalizes the core group's keys that predate groups. `api/legacy` is ignored.
+///
+/// Differs: upstream drops the resource from such a key, so that `api/v1/pods=false` turns off the whole group.
 fn complete(pairs: &BTreeMap<String, String>) -> BTreeMap<String, String> {
-    let is_core = |key: &str| {
-        let key = key.strip_prefix("api/").unwrap_or(key);
-        key == "v1" || key.starts_with("v1/")
+    let normalized = |key: &str| {
+        let short = key.strip_prefix("api/").unwrap_or(key);
+        if short == "v1" || short.starts_with("v1/") {
+            format!("/{}", short.trim_end_matches('/'))
+        } else {
+            key.to_owned()
+        }
     };
     let pairs = pairs.iter().filter(|(key, _)| *key != "api/legacy");
-    pairs.map(|(key, value)| (if is_core(key) { "/v1" } else { key }.to_owned(), value.clone())).collect()
+    pairs.map(|(key, value)| (normalized(key), value.clone())).collect()
 }
 
 /// Returns whether the version belongs to Kubernetes, and records those of unknown groups.
@@ -269,7 +274,10 @@ mod tests {
         check("api/v1", true);
         check("v1=false", false);
         check("api/v1=false", false);
-        check("v1/configmaps=false", false);
+        check("v1/configmaps=false", true);
+        check("api/v1/configmaps=false", true);
+        check("api/v1/pods=false", false);
+        check("api/v1=false,api/v1/pods=true", true);
         check("api/v1/pods=true", true);
         check("api/legacy=false", true);
         check("api/legacy=true,/v1=false", false);

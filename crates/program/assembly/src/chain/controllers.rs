@@ -31,6 +31,12 @@ pub(super) fn controllers(
     let settings = &config.controllers;
     let simulated_nodes = config.simulation.nodes;
     let migrates = config.custom_resources.migrates;
+    if let Some(flag) = settings.turned_off_by {
+        tracing::info!(
+            "the built-in controllers are off because of --{flag}; unless kube-controller-manager runs, pass \
+             --controllers='*' to delete namespaces and collect garbage"
+        );
+    }
     if settings.selection.is_empty() && simulated_nodes == 0 && !migrates {
         return Ok((Vec::new(), pipeline_slot));
     }
