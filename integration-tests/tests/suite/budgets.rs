@@ -107,6 +107,24 @@ fn growth_of_every_kind_is_refused() {
 }
 
 #[test]
+fn bindings_and_evictions_follow_the_rule() {
+    let server = with_budget(&["--disable-admission-plugins=ServiceAccount"], "1Mi");
+    let pods = format!("{TEAM}/pods");
+    server.made(&pods, json!({"metadata": {"name": "p"}, "spec": {"containers": [{"name": "c", "image": "i"}]}}));
+    set_budget(&server, json!("0"));
+    let bind = |bytes| {
+        let mut binding = padded("p", bytes);
+        binding["target"] = json!({"name": "node"});
+        server.request("POST", &format!("{pods}/p/binding"), Some(&binding)).status
+    };
+    assert_eq!([bind(20_000), bind(0)], [403, 201]);
+    server.made(
+        &format!("{pods}/p/eviction"),
+        json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": "p"}}),
+    );
+}
+
+#[test]
 fn usage_follows_writes_restarts_and_restores() {
     let mut server = with_budget(&[], "200Ki");
     let (mut seed, mut sizes, mut refused) = (7_u64, [None; 8], 0);

@@ -200,7 +200,7 @@ fn healthy_server_fits_a_screen() {
     server.in_the_end("a backup", || report(&server)["backups"][0]["ageSeconds"].is_i64());
     server.in_the_end("no problems", || printed(&server, "text").starts_with("No problems found."));
     let (report, text) = (report(&server), printed(&server, "text"));
-    assert!(text.lines().count() <= 24, "{text}");
+    assert!(text.lines().count() <= 24 && text.contains("Namespaces    default "), "{text}");
     assert_eq!(report["webhooks"], json!({"working": 3, "failing": 0, "notCalled": 0}));
     assert_eq!(report["pendingDeletions"], 2);
     assert_eq!(report["largestResources"][0]["name"], "configmaps");

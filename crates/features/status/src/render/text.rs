@@ -3,7 +3,10 @@
 use generic_server::logging::escaped;
 
 use super::summary::{self, Table};
-use crate::report::{Problem, Report};
+use crate::{
+    report::{Problem, Report},
+    units::size,
+};
 
 /// Renders a report as text without control characters, with the problems first.
 pub fn to_text(report: &Report) -> String {
@@ -30,7 +33,15 @@ pub fn to_text(report: &Report) -> String {
     }
     lines.push(String::new());
     lines.extend(summary::facts(report).into_iter().map(|(name, value)| format!("{name:<14}{value}")));
-    for table in [summary::clients(report), summary::resources(report), summary::namespaces(report)] {
+    let mut tables = vec![summary::clients(report), summary::resources(report)];
+    // Without budgets, one line says enough, and a healthy server's report fits a screen.
+    if report.largest_namespaces.iter().any(|it| it.budget_bytes.is_some()) {
+        tables.push(summary::namespaces(report));
+    } else if !report.largest_namespaces.is_empty() {
+        let largest = report.largest_namespaces.iter().take(3).map(|it| format!("{} {}", it.name, size(it.bytes)));
+        lines.push(format!("{:<14}{} (the largest)", "Namespaces", largest.collect::<Vec<_>>().join(", ")));
+    }
+    for table in tables {
         if table.rows.len() > 1 {
             lines.push(String::new());
             lines.extend(aligned(&table));
