@@ -169,7 +169,9 @@ impl Session<'_> {
         match code {
             StatusCode::OK => serde_json::from_slice(&body).context("the server's response is not a plan"),
             StatusCode::NOT_FOUND => {
-                bail!("the server has no {PATH}; it runs on etcd, or is the Go server or an older release")
+                bail!(
+                    "the server has no {PATH}; it runs on etcd or with --read-only, or is the Go server or an older release"
+                )
             }
             code => {
                 bail!(Refused { code, message: scan::text(&body, &["message"]).map_or(code.to_string(), Into::into) })

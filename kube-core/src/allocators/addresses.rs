@@ -370,13 +370,13 @@ impl Addresses {
         }
     }
 
-    /// Returns whether an address's object names anything but this service.
-    pub(crate) async fn belongs_to_another(&self, owner: &Owner, ip: IpAddr) -> Result<bool, AddressError> {
+    /// Returns whether an address's object names this service, or `None` if it has no object.
+    pub(crate) async fn is_owned_by(&self, owner: &Owner, ip: IpAddr) -> Result<Option<bool>, AddressError> {
         if self.kept == AllocationRecords::Bitmaps {
-            return Ok(false);
+            return Ok(None);
         }
         let object = self.objects.value_in_store("", &ip.to_string()).await?;
-        Ok(object.is_some_and(|object| Owner::named_by(&object).as_ref() != Some(owner)))
+        Ok(object.map(|object| Owner::named_by(&object).as_ref() == Some(owner)))
     }
 
     /// Releases the service's address. An address with another owner is left alone.

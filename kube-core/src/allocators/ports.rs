@@ -127,6 +127,8 @@ impl PortChange {
 pub(crate) struct NodePorts {
     map: Map,
     pub(super) outcomes: Outcomes,
+    /// Shared by the writes of Services that have taken ports, and may not be stored yet.
+    pub(crate) writes: std::sync::Arc<tokio::sync::RwLock<()>>,
     range: (u16, u16),
 }
 
@@ -135,6 +137,7 @@ impl NodePorts {
         NodePorts {
             map: Map::new(backing, "servicenodeports", PortSet::new(range).bits, first),
             outcomes: Outcomes::of_ports(),
+            writes: std::sync::Arc::default(),
             range,
         }
     }

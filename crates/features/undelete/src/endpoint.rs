@@ -1,6 +1,9 @@
 //! Carries out an order.
 
-use std::{path::Path, sync::Arc};
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 use apimachinery::meta::Status;
 use async_trait::async_trait;
@@ -86,14 +89,18 @@ impl Undelete {
         let live = check_target(&mut self.present().await?, &order, &target).await?;
         let (store, layout, snapshot) = (self.store.clone(), self.layout.clone(), snapshot.map(Path::to_owned));
         let read = move || {
-            let past = match snapshot {
-                Some(path) => {
-                    Past { history: History::of_snapshot(&path).map_err(failed)?, layout, keyring: keys_in(&path)? }
-                }
-                None => Past { history: History::of_store(&store), layout, keyring: None },
+            let own = Past { history: History::of_store(&store), layout: layout.clone(), keyring: None };
+            let open = |path: PathBuf| {
+                let history = History::of_snapshot(&path).map_err(failed)?;
+                Ok::<_, Status>(Past { history, layout, keyring: keys_in(&path)? })
             };
-            let chosen = moment::choose(&past, &order, &target, live.as_deref())?;
-            let selection = selection::select(&past, &order, &target, chosen.revision)?;
+            let sent = snapshot.map(open).transpose()?;
+            let past = sent.as_ref().unwrap_or(&own);
+            let mut chosen = moment::choose(past, &order, &target, live.as_deref())?;
+            if chosen.is_just_before && sent.is_some() {
+                chosen.is_just_before = !moment::has_later_deletion(&own, &target, chosen.revision)?;
+            }
+            let selection = selection::select(past, &order, &target, chosen.revision)?;
             Ok(Job { order, target, chosen, selection })
         };
         spawn_blocking(read).await.map_err(Status::internal_error)?
@@ -148,9 +155,6 @@ impl Endpoint for Undelete {
         }
         Snapshots::authorize(&request, "restore").await?;
         let (this, order) = (self.clone(), Order::of(&request)?);
-        if self.layout.backing.store.is_read_only() && !order.is_dry_run {
-            return Err(refusal("the server runs with --read-only"));
-        }
         // A client that leaves must not end the turn or the controllers' pause before the work ends.
         let plan = tokio::spawn(async move { this.carry_out(request, order).await });
         let plan = plan.await.map_err(Status::internal_error)??;

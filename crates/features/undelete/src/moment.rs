@@ -20,6 +20,7 @@ use crate::{
 pub(crate) struct Chosen {
     pub(crate) revision: Revision,
     pub(crate) time: Option<String>,
+    /// Whether nothing has happened to the object since, but its deletion. No access can then have been withdrawn.
     pub(crate) is_just_before: bool,
     /// The revisions just before the other deletions in the source.
     pub(crate) other_deletions: Vec<Revision>,
@@ -41,11 +42,18 @@ struct Timeline {
     /// The revision and time of every write since `oldest`, in order.
     times: Vec<(Revision, u64)>,
     oldest: Revision,
+    /// Why one of its writes is not among the states, as after a rotation of keys.
+    unreadable: Option<String>,
 }
 
 /// Chooses the state. `live` is the UID that the object has on the server, if it exists.
 pub(crate) fn choose(past: &Past, order: &Order, target: &Place, live: Option<&str>) -> Result<Chosen, Status> {
-    let timeline = Timeline::read(past, order, target)?;
+    let timeline = Timeline::read(past, target)?;
+    if let Some(why) = &timeline.unreadable
+        && timeline.states.iter().all(|(_, state)| *state == State::Absent)
+    {
+        return Err(refusal(format!("{order} cannot be read in the source: {why}")));
+    }
     let (deletions, newest) = (timeline.deletions(), timeline.times.last().map_or(timeline.oldest, |(last, _)| *last));
     let revision = match order.moment {
         Moment::Revision(revision) if revision > newest => {
@@ -73,16 +81,24 @@ pub(crate) fn choose(past: &Past, order: &Order, target: &Place, live: Option<&s
         Some(before) => format!("; for the state before that deletion, pass --revision={before}"),
         None => "; choose another moment".to_owned(),
     };
-    match timeline.state_at(revision) {
+    let is_back = match timeline.state_at(revision) {
         State::Absent => return Err(refusal(format!("{order} did not exist at that moment{advice}"))),
         State::Terminating => return Err(refusal(format!("{order} was being deleted at that moment{advice}"))),
-        State::Intact(_) => {}
+        State::Intact(uid) => live == Some(uid.as_str()),
+    };
+    if is_back && order.moment == Moment::Default {
+        return Err(refusal(format!("{order} is back; to add what is still missing, pass --revision={revision}")));
     }
-    let is_just_before = other_deletions.contains(&revision);
+    let is_just_before = !is_back && other_deletions.last() == Some(&revision);
     other_deletions.retain(|before| *before != revision);
     let time = timeline.times.iter().rfind(|(written, time)| *written <= revision && *time != 0);
     let time = time.map(|(_, time)| Timestamp::from(UNIX_EPOCH + Duration::from_micros(*time)).text(TimeForm::Micros));
     Ok(Chosen { revision, time, is_just_before, other_deletions })
+}
+
+/// Returns whether a history has a deletion of the object that began later than just after a revision.
+pub(crate) fn has_later_deletion(past: &Past, target: &Place, revision: Revision) -> Result<bool, Status> {
+    Ok(Timeline::read(past, target)?.deletions().into_iter().flatten().any(|before| before > revision))
 }
 
 /// Returns the 410 of a source that begins too late.
@@ -95,7 +111,7 @@ fn micros(time: Timestamp) -> u64 {
 }
 
 impl Timeline {
-    fn read(past: &Past, order: &Order, target: &Place) -> Result<Timeline, Status> {
+    fn read(past: &Past, target: &Place) -> Result<Timeline, Status> {
         let oldest = past.history.oldest().map_err(failed)?;
         let (mut times, mut states, mut written) = (Vec::new(), Vec::new(), Vec::new());
         let read = past.history.writes(&mut |write| {
@@ -115,12 +131,8 @@ impl Timeline {
             Ok(content) => states.push((written[at].0, State::Intact(content.uid()))),
             Err(why) => unreadable = Some(why),
         })?;
-        // Keys may have been rotated since an old version, so only a source without any readable one is refused.
-        if let Some(why) = unreadable.filter(|_| states.iter().all(|(_, state)| *state == State::Absent)) {
-            return Err(refusal(format!("{order} cannot be read in the source: {why}")));
-        }
         states.sort_unstable_by_key(|(revision, _)| *revision);
-        Ok(Timeline { states, times, oldest })
+        Ok(Timeline { states, times, oldest, unreadable })
     }
 
     fn state_at(&self, revision: Revision) -> State {

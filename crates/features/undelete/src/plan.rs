@@ -14,10 +14,13 @@ pub struct Plan {
     pub revision: Revision,
     /// The time of that revision, if it is known.
     pub time: Option<String>,
-    /// Whether that is the state just before a deletion began.
+    /// Whether that is the state just before the last deletion began.
     pub is_just_before: bool,
     /// The revisions just before the other deletions of that name in the source.
     pub other_deletions: Vec<Revision>,
+    /// The number of objects that were deleted in the minute before that state, as by `helm uninstall`, and the revision
+    /// that has them.
+    pub deleted_before: Option<(usize, Revision)>,
     /// The number of objects that come back, by resource.
     pub returning: BTreeMap<String, usize>,
     /// Those of them that give access.
@@ -47,6 +50,11 @@ impl Plan {
         let mut text = format!("The state is that of revision {}{time}, {relation} the deletion.\n", self.revision);
         for revision in &self.other_deletions {
             text += &format!("For the state before another deletion of that name, pass --revision={revision}.\n");
+        }
+        if let Some((count, revision)) = self.deleted_before {
+            text += &format!(
+                "It lacks {count} objects that were deleted in the minute before; for those, pass --revision={revision}.\n"
+            );
         }
         let counts = |counts: &BTreeMap<String, usize>| -> Vec<String> {
             counts.iter().map(|(what, count)| format!("{count} {what}")).collect()

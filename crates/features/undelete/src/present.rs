@@ -4,6 +4,7 @@ use std::{collections::HashMap, sync::Arc};
 
 use apimachinery::{
     Str, Value,
+    fields::{shared_text, strings, text},
     meta::{GrRef, GroupResource, Status},
 };
 use generic_server::table::ResourceTable;
@@ -38,6 +39,23 @@ impl Present {
     /// Returns the registry of a resource that is served.
     pub(crate) fn registry(&self, resource: GrRef<'_>) -> Option<&Arc<Registry>> {
         self.by_resource.get(&resource.to_owned())
+    }
+
+    /// Returns one of a CRD's accepted names that a served resource has, and that resource.
+    pub(crate) fn taken_name(&self, definition: &Value) -> Option<(Str, &GroupResource)> {
+        let names = definition.at(&["status", "acceptedNames"])?;
+        let wanted = |members: [&str; 2]| Vec::from(members.map(|member| shared_text(names, &[member])));
+        let (kinds, resources) =
+            (wanted(["kind", "listKind"]), [wanted(["plural", "singular"]), strings(names, &["shortNames"])].concat());
+        let mut of_group =
+            self.by_resource.iter().filter(|(resource, _)| resource.group == text(definition, &["spec", "group"]));
+        of_group.find_map(|(resource, registry)| {
+            let row = &registry.row;
+            let kind = [&row.kind, &row.list_kind].into_iter().find(|kind| kinds.contains(kind));
+            let name =
+                [&row.plural, &row.singular].into_iter().chain(&row.short_names).find(|name| resources.contains(name));
+            Some((kind.or(name)?.clone(), resource))
+        })
     }
 
     pub(crate) async fn get(&mut self, place: &Place) -> Result<Option<Content>, Status> {

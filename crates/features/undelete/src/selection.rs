@@ -1,6 +1,6 @@
 //! Reads the objects that a deletion has taken, as they were at a revision.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 
 use apimachinery::{
     Str,
@@ -21,6 +21,8 @@ const PODS: GrRef<'static> = GrRef::new("", "pods");
 const ENDPOINTS: GrRef<'static> = GrRef::new("", "endpoints");
 const SLICES: GrRef<'static> = GrRef::new("discovery.k8s.io", "endpointslices");
 const SLICE_CONTROLLERS: [&str; 2] = ["endpointslice-controller.k8s.io", "endpointslicemirroring-controller.k8s.io"];
+/// How long before the moment a deletion may be part of the same mistake, in microseconds.
+const SHORTLY: u64 = 60_000_000;
 const MAINTAINED: &str = "endpoints that a controller maintains";
 
 /// What a source has for an order.
@@ -32,6 +34,8 @@ pub(crate) struct Selection {
     pub(crate) omitted: BTreeMap<String, usize>,
     /// See [`Plan::left_out`](crate::Plan::left_out).
     pub(crate) left_out: Vec<String>,
+    /// See [`Plan::deleted_before`](crate::Plan::deleted_before).
+    pub(crate) deleted_before: Option<(usize, Revision)>,
     /// The UIDs of `kube-system` and of the objects' namespaces.
     pub(crate) namespaces: HashMap<Str, Str>,
     /// The objects' CRDs, by name.
@@ -43,15 +47,17 @@ type State<'a> = Vec<(Revision, &'a Place)>;
 
 /// Reads what `target` had at a revision.
 pub(crate) fn select(past: &Past, order: &Order, target: &Place, revision: Revision) -> Result<Selection, Status> {
-    let places = places_at(past, revision)?;
+    let (places, mut deleted) = places_at(past, revision)?;
     let all: State<'_> = places.iter().map(|(revision, place)| (*revision, place)).collect();
-    let taken = match order.kind {
-        Kind::Namespace => {
-            all.iter().copied().filter(|(_, place)| place.key == target.key || place.namespace == target.name).collect()
-        }
-        Kind::Definition => with_dependents(past, &all, target)?,
-    };
-    let mut selection = Selection::default();
+    let is_part = |place: &Place| is_part_of(place, order, target);
+    // A namespace's objects can own nothing outside it, and other namespaces stay as they are.
+    let may_be_taken = |place: &Place| order.kind == Kind::Definition || place.namespace.is_empty() || is_part(place);
+    let candidates = all.iter().copied().filter(|(_, place)| may_be_taken(place)).collect();
+    let taken = with_dependents(past, &candidates, &is_part)?;
+    let oldest = past.history.oldest().map_err(failed)?;
+    deleted.retain(|(at, place)| *at > oldest && is_part(place) && !place.is(EVENTS) && !place.is(PODS));
+    let deleted_before = deleted.first().map(|(first, _)| (deleted.len(), first - 1));
+    let mut selection = Selection { deleted_before, ..Selection::default() };
     past.values(&taken, &mut |at, read| selection.add(taken[at].1, read))?;
     selection.omit_maintained_endpoints();
     selection.read_context(past, &all)?;
@@ -62,30 +68,49 @@ pub(crate) fn select(past: &Past, order: &Order, target: &Place, revision: Revis
     Ok(selection)
 }
 
-fn places_at(past: &Past, revision: Revision) -> Result<Vec<(Revision, Place)>, Status> {
-    let mut last = HashMap::<Box<str>, Revision>::new();
-    let read = past.history.writes(&mut |write| match (write.revision <= revision, write.is_deletion) {
-        (true, true) => drop(last.remove(write.key)),
-        (true, false) => drop(last.insert(write.key.into(), write.revision)),
-        (false, _) => {}
+/// Writes, in order.
+type Writes = Vec<(Revision, Place)>;
+
+/// Returns the last write of each object that exists at a revision, and the deletions shortly before it.
+fn places_at(past: &Past, revision: Revision) -> Result<(Writes, Writes), Status> {
+    let (mut last, mut deleted) = (HashMap::<Box<str>, Revision>::new(), VecDeque::<(u64, Revision, Box<str>)>::new());
+    let read = past.history.writes(&mut |write| {
+        if write.revision > revision {
+            return;
+        }
+        while deleted.front().is_some_and(|(time, ..)| time.saturating_add(SHORTLY) < write.time) {
+            deleted.pop_front();
+        }
+        if write.is_deletion {
+            deleted.extend(last.remove_entry(write.key).map(|(key, _)| (write.time, write.revision, key)));
+        } else {
+            last.insert(write.key.into(), write.revision);
+        }
     });
     read.map_err(failed)?;
-    let mut places: Vec<_> =
-        last.into_iter().filter_map(|(key, revision)| Some((revision, past.layout.place(&key)?))).collect();
+    let placed = |(key, revision): (Box<str>, Revision)| Some((revision, past.layout.place(&key)?));
+    let deleted = deleted.into_iter().map(|(_, at, key)| (key, at)).filter(|(key, _)| !last.contains_key(key));
+    let deleted = deleted.filter_map(placed).collect();
+    let mut places: Writes = last.into_iter().filter_map(placed).collect();
     places.sort_unstable_by_key(|(revision, _)| *revision);
-    Ok(places)
+    Ok((places, deleted))
 }
 
-/// Returns whether an object is a CRD itself, or one of its custom resources.
-pub(crate) fn is_defined_by(place: &Place, definition: &Place) -> bool {
-    let of_name = definition.name.split_once('.').map(|(plural, group)| GrRef::new(group, plural));
-    place.key == definition.key || of_name.is_some_and(|resource| place.is(resource))
+/// Returns whether an object is the target itself, or in that namespace, or of that CRD.
+pub(crate) fn is_part_of(place: &Place, order: &Order, target: &Place) -> bool {
+    place.key == target.key
+        || match order.kind {
+            Kind::Namespace => place.namespace == target.name,
+            Kind::Definition => {
+                target.name.split_once('.').is_some_and(|(plural, group)| place.is(GrRef::new(group, plural)))
+            }
+        }
 }
 
-/// Returns a CRD, its objects, and all that they own, directly or not.
-fn with_dependents<'a>(past: &Past, all: &State<'a>, definition: &Place) -> Result<State<'a>, Status> {
+/// Returns the target's parts, and all that they own, directly or not.
+fn with_dependents<'a>(past: &Past, all: &State<'a>, is_part: &dyn Fn(&Place) -> bool) -> Result<State<'a>, Status> {
     let (mut uids, mut dependents) = (vec![Str::default(); all.len()], HashMap::<Str, Vec<usize>>::new());
-    let mut is_taken: Vec<_> = all.iter().map(|(_, place)| is_defined_by(place, definition)).collect();
+    let mut is_taken: Vec<_> = all.iter().map(|(_, place)| is_part(place)).collect();
     let mut unvisited: Vec<_> = (0..all.len()).filter(|at| is_taken[*at]).collect();
     past.values(all, &mut |at, read| match read {
         Ok(content) => {

@@ -1,5 +1,7 @@
 //! What is left out, and what is refused.
 
+use std::thread;
+
 use integration_tests::crd;
 use serde_json::{Value, json};
 
@@ -150,4 +152,84 @@ fn refusals_change_nothing() {
     refused(&[], "kube-controller-manager renews");
     assert_eq!(server.request("POST", "/debug/storage/undelete?namespace=team", None).status, 409);
     assert!(!exists(&server, TEAM));
+}
+
+/// Returns the flag that follows a text.
+fn revision_after(output: &str, text: &str) -> String {
+    let rest = output.split_once(text).and_then(|(_, rest)| rest.split_once("--revision=")).expect(output).1;
+    format!("--revision={}", rest.split(|it: char| !it.is_ascii_digit()).next().expect(output))
+}
+
+#[test]
+fn only_the_last_deletion_gives_access_back() {
+    let server = start(&[]);
+    make_namespace(&server, "team");
+    let namespace = server.request("GET", TEAM, None).json();
+    let binding =
+        json!({"roleRef": {"kind": "ClusterRole", "name": "view"}, "subjects": [{"kind": "User", "name": "bob"}]});
+    let inside = path_of(&make(&server, KINDS[5], "team/bob", &[], binding.clone()));
+    let outside = path_of(&make(&server, (RBAC, "ClusterRoleBinding"), "bob", &[&namespace], binding));
+    delete(&server, TEAM);
+    server.in_the_end("it is collected", || !exists(&server, &outside));
+    let snapshot = super::sources::snapshot(&server);
+    undelete(&server, &["namespace", "team"]).unwrap();
+    assert!(exists(&server, &inside) && exists(&server, &outside));
+
+    delete(&server, &inside);
+    delete(&server, TEAM);
+    let plan = undelete(&server, &["namespace", "team", "--dry-run"]).unwrap();
+    for source in [revision_after(&plan, "It lacks 1 objects"), revision_after(&plan, "another deletion"), snapshot] {
+        let plan = undelete(&server, &["namespace", "team", "--dry-run", &source]).unwrap();
+        assert_has(&plan, &["team/bob: it may have been deleted to withdraw access"]);
+    }
+}
+
+#[test]
+fn namespace_and_definition_come_back_in_either_order() {
+    let server = start(&[]);
+    define_widgets(&server);
+    make_namespace(&server, "team");
+    let (widget, definition) = (path_of(&make(&server, WIDGET, "team/a", &[], json!({}))), format!("{CRDS}/{WIDGETS}"));
+    let (namespace, crd) = (["namespace", "team"], ["crd", WIDGETS]);
+    for (deleted, undone) in [([TEAM, &*definition], [namespace, crd]), ([&*definition, TEAM], [crd, namespace])] {
+        deleted.into_iter().for_each(|path| delete(&server, path));
+        let revision = revision_after(&undelete(&server, &undone[0]).unwrap(), "team/a: ");
+        undelete(&server, &undone[1]).unwrap();
+        assert_has(&undelete(&server, &crd).unwrap_err(), &["is back"]);
+        undelete(&server, &["crd", WIDGETS, &revision]).unwrap();
+        assert!(exists(&server, &widget));
+    }
+    delete(&server, &definition);
+    let mut rival = crd::definition("gadgets.x.io", "Widget", "Namespaced", &[widget_version("v1", true, json!({}))]);
+    rival["spec"]["names"]["singular"] = "gadget".into();
+    server.made(CRDS, rival);
+    assert_has(&undelete(&server, &crd).unwrap_err(), &["gadgets.x.io has taken the name Widget"]);
+}
+
+#[test]
+fn no_node_port_is_given_twice() {
+    let server = start(&[]);
+    make_namespace(&server, "team");
+    let service = |port: u16| json!({"metadata": {"name": format!("s{port}")}, "spec": {"type": "NodePort", "ports": [{"port": 80, "nodePort": port}]}});
+    let ports = 30001..30061;
+    ports.clone().for_each(|port| drop(server.made(&format!("{TEAM}/services"), service(port))));
+    delete(&server, TEAM);
+    thread::scope(|scope| {
+        for first in 0..4 {
+            let (server, ports) = (&server, ports.clone().skip(first).step_by(4));
+            scope.spawn(move || {
+                ports.for_each(|port| {
+                    drop(server.request("POST", "/api/v1/namespaces/default/services", Some(&service(port))))
+                });
+            });
+        }
+        let undo = || server.request("POST", "/debug/storage/undelete?namespace=team", None).status == 200;
+        server.in_the_end("it is undone", undo);
+    });
+    let services = server.request("GET", "/api/v1/services", None).json();
+    let held =
+        services["items"].as_array().unwrap().iter().filter_map(|it| it["spec"]["ports"][0]["nodePort"].as_u64());
+    let mut held: Vec<_> = held.collect();
+    held.sort_unstable();
+    assert!(!held.is_empty() && held.is_sorted_by(|one, next| one < next), "{held:?}");
 }

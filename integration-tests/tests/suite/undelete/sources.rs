@@ -17,7 +17,7 @@ fn fill(server: &Server, seed: u64) {
     generate(server, "team", seed);
 }
 
-fn snapshot(server: &Server) -> String {
+pub(super) fn snapshot(server: &Server) -> String {
     let file = server.dir().join("snapshot");
     fs::write(&file, server.request("GET", "/debug/storage/snapshot", None).body).expect("written");
     format!("--from={}", file.display())

@@ -21,7 +21,7 @@ use crate::{
     plan::Plan,
     present::Present,
     refusal,
-    selection::{Selection, is_defined_by},
+    selection::{Selection, is_part_of},
 };
 
 const VOLUMES: GrRef<'static> = GrRef::new("", "persistentvolumes");
@@ -81,6 +81,7 @@ impl<'a> Planner<'a> {
             is_just_before: chosen.is_just_before,
             other_deletions: chosen.other_deletions.clone(),
             omitted: selection.omitted.clone(),
+            deleted_before: selection.deleted_before,
             left_out: selection.left_out.clone(),
             ..Plan::default()
         };
@@ -113,7 +114,7 @@ impl<'a> Planner<'a> {
         self.describe().await
     }
 
-    /// Refuses a source that does not fit the server. Returns whether the target has been created again.
+    /// Refuses a source that does not fit the server. Returns whether the target exists again.
     async fn check_source(&mut self) -> Result<bool, Status> {
         let Job { order, target, selection, .. } = self.job;
         let system = self.present.layout.namespace("kube-system");
@@ -121,11 +122,14 @@ impl<'a> Planner<'a> {
         if own.is_none() || own.as_ref() != selection.namespaces.get("kube-system") {
             return Err(refusal("the source is of another cluster: its namespace kube-system has another UID"));
         }
-        let Some(live) = check_target(&mut self.present, order, target).await? else { return Ok(false) };
-        if selection.objects.iter().any(|object| object.place.key == target.key && object.uid == live) {
-            return Err(refusal(format!("{order} exists, and is the same as at that moment")));
+        let exists = check_target(&mut self.present, order, target).await?.is_some();
+        if let Some(definition) =
+            selection.definitions.get(&target.name).filter(|_| order.kind == Kind::Definition && !exists)
+            && let Some((name, holder)) = self.present.taken_name(&definition.value())
+        {
+            return Err(refusal(format!("the CRD {holder} has taken the name {name}; delete or rename that first")));
         }
-        Ok(true)
+        Ok(exists)
     }
 
     /// Judges an object by itself, apart from its owners and addresses.
@@ -138,7 +142,7 @@ impl<'a> Planner<'a> {
             Some(_) => return Ok(Some(Obstacle::Needless("objects that still exist"))),
             None => {}
         }
-        if order.kind == Kind::Definition && !is_defined_by(place, target) && self.has_live_owner(object).await? {
+        if !is_part_of(place, order, target) && self.has_live_owner(object).await? {
             return Ok(Some(Obstacle::Needless("dependents that were not collected, since an owner still exists")));
         }
         if place.key != target.key && (place.is(NAMESPACES) || place.is(DEFINITIONS)) {
@@ -151,7 +155,10 @@ impl<'a> Planner<'a> {
             let namespace = self.present.layout.namespace(&place.namespace);
             let live = self.present.get(&namespace).await?.filter(|found| !found.is_being_deleted());
             if live.is_none_or(|live| Some(&live.uid()) != selection.namespaces.get(&place.namespace)) {
-                return lost("its namespace has been deleted since");
+                let revision = chosen.revision;
+                return lost(&format!(
+                    "its namespace has been deleted; undelete that, and repeat this with --revision={revision}"
+                ));
             }
         }
         if !chosen.is_just_before && !order.revives_access && access::is_granted_by(object) {

@@ -50,7 +50,10 @@ impl<'a> Schemas<'a> {
             self.now.insert(place.resource.clone(), reader);
         }
         let Some(Reader { lister, stored_versions }) = self.now[&place.resource].clone() else {
-            return Ok(Some("its resource is not served; if its CRD was deleted, undelete that first".to_owned()));
+            let revision = self.job.chosen.revision;
+            return Ok(Some(format!(
+                "it is not served; if its CRD was deleted, undelete that with --revision={revision}"
+            )));
         };
         let Some(stored_versions) = stored_versions else { return Ok(served(&lister, object).err()) };
         let api_version = object.content.text(&["apiVersion"]);

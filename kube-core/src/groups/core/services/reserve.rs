@@ -20,6 +20,7 @@ use apimachinery::{
 use async_trait::async_trait;
 use generic_server::logging::recurring_error;
 use registry::{Reclaimed, Reservation, Reserve, options::DeleteOptions};
+use tokio::sync::OwnedRwLockReadGuard;
 
 use super::{dependent_fields, ip_families};
 use crate::allocators::{
@@ -40,6 +41,8 @@ struct Taken {
     /// Addresses to release once the service is written.
     old_addresses: Vec<IpAddr>,
     old_ports: Vec<i64>,
+    /// Held from the allocation of ports until the write has ended.
+    writing: Option<OwnedRwLockReadGuard<()>>,
 }
 
 impl Taken {
@@ -52,6 +55,7 @@ impl Taken {
             ports: Vec::new(),
             old_addresses: Vec::new(),
             old_ports: Vec::new(),
+            writing: None,
         }
     }
 }
@@ -276,6 +280,7 @@ impl Taken {
             }
             Ok(service)
         };
+        self.writing = Some(self.network.ports.writes.clone().read_owned().await);
         let (service, change) = self.network.ports.change(self.dry_run, plan).await?;
         *new = service;
         self.ports = change.taken;
