@@ -111,7 +111,7 @@ pub(super) fn summary_of_server() -> String {
     let about = "Without a command, it runs the Kubernetes API server on port 6443 (--secure-port), with its data and \
         an admin kubeconfig in ./data (--data-dir).";
     format!(
-        "Usage: kube-apiserver [COMMAND] [flags]\n{}\n{}\n{}",
+        "Usage: kube-apiserver [COMMAND] [flags]\n{}\n{}{}",
         wrap("", about, width()),
         command_list(),
         wrap("", "Use --help for all of the server's flags, and COMMAND -h for a command's.", width()),

@@ -47,7 +47,7 @@ type State<'a> = Vec<(Revision, &'a Place)>;
 
 /// Reads what `target` had at a revision.
 pub(crate) fn select(past: &Past, order: &Order, target: &Place, revision: Revision) -> Result<Selection, Status> {
-    let (places, mut deleted) = places_at(past, revision)?;
+    let (places, mut deleted) = places_at(past, target, revision)?;
     let all: State<'_> = places.iter().map(|(revision, place)| (*revision, place)).collect();
     let is_part = |place: &Place| is_part_of(place, order, target);
     // A namespace's objects can own nothing outside it, and other namespaces stay as they are.
@@ -72,7 +72,7 @@ pub(crate) fn select(past: &Past, order: &Order, target: &Place, revision: Revis
 type Writes = Vec<(Revision, Place)>;
 
 /// Returns the last write of each object that exists at a revision, and the deletions shortly before it.
-fn places_at(past: &Past, revision: Revision) -> Result<(Writes, Writes), Status> {
+fn places_at(past: &Past, target: &Place, revision: Revision) -> Result<(Writes, Writes), Status> {
     let (mut last, mut deleted) = (HashMap::<Box<str>, Revision>::new(), VecDeque::<(u64, Revision, Box<str>)>::new());
     let read = past.history.writes(&mut |write| {
         if write.revision > revision {
@@ -85,6 +85,10 @@ fn places_at(past: &Past, revision: Revision) -> Result<(Writes, Writes), Status
             deleted.extend(last.remove_entry(write.key).map(|(key, _)| (write.time, write.revision, key)));
         } else {
             last.insert(write.key.into(), write.revision);
+        }
+        // Those belonged to an earlier deletion of the target.
+        if write.is_deletion && *write.key == *target.key {
+            deleted.clear();
         }
     });
     read.map_err(failed)?;

@@ -214,8 +214,11 @@ fn allowance_of(
 /// resource is not served.
 fn namespace_of(key: &str) -> Option<&str> {
     let (first, mut rest) = key.split_once('/')?;
-    // These have a second segment in their path: `GROUP/PLURAL`, `services/specs` and `deletedkinds/GROUP`.
-    if first.contains('.') || matches!(first, "services" | "deletedkinds") {
+    if matches!(first, "deletedkinds" | "ranges") {
+        return None;
+    }
+    // These have a second segment in their path: `GROUP/PLURAL` and `services/specs`.
+    if first.contains('.') || first == "services" {
         rest = rest.split_once('/')?.1;
     }
     Some(rest.split_once('/')?.0)
@@ -230,7 +233,9 @@ mod tests {
         for key in ["pods/a/x", "services/specs/a/x", "services/endpoints/a/x", "example.com/widgets/a/x.y"] {
             assert_eq!(namespace_of(key), Some("a"), "{key}");
         }
-        for key in ["namespaces/a", "example.com/widgets/a", "ranges/serviceips", "deletedkinds/example.com/Widget"] {
+        for key in
+            ["namespaces/a", "example.com/widgets/a", "ranges/manifests/Pod./a:x", "deletedkinds/example.com/Widget"]
+        {
             assert_eq!(namespace_of(key), None, "{key}");
         }
     }
