@@ -26,10 +26,14 @@ impl User {
         User { name: Self::ANONYMOUS.into(), groups: vec!["system:unauthenticated".into()], ..User::default() }
     }
 
+    /// The name of the server's own user.
+    #[doc(hidden)]
+    pub const LOOPBACK: &'static str = "system:apiserver";
+
     /// Returns the server's own user, for writes by its controllers.
     pub fn loopback() -> Self {
         User {
-            name: "system:apiserver".into(),
+            name: Self::LOOPBACK.into(),
             groups: vec![Self::MASTERS.into(), "system:authenticated".into()],
             ..User::default()
         }

@@ -92,6 +92,16 @@ fn only_created_objects_are_pruned() {
 }
 
 #[test]
+fn full_budget_stops_no_pruning() {
+    let mut server = pruning();
+    server.run();
+    let budget = json!({"metadata": {"annotations": {"kube-apiserver/max-stored-bytes": "0"}}});
+    assert_eq!(server.request("PATCH", "/api/v1/namespaces/default", Some(&budget)).status, 200);
+    assert_eq!(server.request("POST", MAPS, Some(&json!({"metadata": {"name": "by-hand"}}))).status, 403);
+    prune_a_later_object(&server);
+}
+
+#[test]
 fn kill_loses_no_mark() {
     let mut server = pruning();
     server.run();

@@ -17,6 +17,7 @@ use apimachinery::{
         status::{Quotes, Status},
     },
 };
+use auth::User;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use storage::{
@@ -27,7 +28,7 @@ use storage::{
 
 use self::allowance::Allowance;
 pub use self::allowance::Limit;
-use super::{Derived, Lister, backend::Subject, guaranteed_update::Current};
+use super::{Derived, Lister, Write, backend::Subject, guaranteed_update::Current};
 
 /// The annotation of a namespace that holds its budget, as a quantity.
 pub const ANNOTATION: &str = "kube-apiserver/max-stored-bytes";
@@ -146,6 +147,20 @@ impl fmt::Debug for Budgets {
 }
 
 impl Lister {
+    /// Like [`Lister::check_budget`], but spares the server's own user. That applies `--manifests-dir`, and a refusal there
+    /// would stop the pruning in every namespace.
+    pub(super) async fn check_budget_of(
+        &self,
+        write: &Write<'_>,
+        subject: Subject<'_>,
+        addition: Addition<'_>,
+    ) -> Result<(), Status> {
+        if write.user.name == User::LOOPBACK {
+            return Ok(());
+        }
+        self.check_budget(write.namespace, subject, addition).await
+    }
+
     /// Refuses a write for which its namespace's budget has no room, with 403.
     pub(super) async fn check_budget(
         &self,

@@ -235,12 +235,12 @@ impl Registry {
             return match taken {
                 Some(taken) => Err(self.taken(&name, &object, Some(&taken))),
                 None => {
-                    self.check_budget(write.namespace, subject, Addition::Object(&stored)).await?;
+                    self.check_budget_of(write, subject, Addition::Object(&stored)).await?;
                     Ok(Attempt::Done(Written { bytes: self.form.encode_unstored(&object), created: true }))
                 }
             };
         }
-        if let Err(refusal) = self.check_budget(write.namespace, subject, Addition::Object(&stored)).await {
+        if let Err(refusal) = self.check_budget_of(write, subject, Addition::Object(&stored)).await {
             // Clients that create what may exist rely on the conflict.
             let taken = self.backend.get(self, subject).await?;
             return taken.map(|taken| Attempt::Conflict(Some(taken))).ok_or(refusal);

@@ -307,7 +307,7 @@ impl Registry {
         }
         let is_release = releases(&new, &stored, current);
         let addition = Addition::Change { current, stored: &stored, is_release };
-        self.check_budget(write.namespace, subject, addition).await?;
+        self.check_budget_of(write, subject, addition).await?;
         let spared = write.options.dry_run
             || self.same_as_stored(&new, current, &stored)
                 && self.backend.holds(self, subject, current, &stored).await?;
