@@ -55,8 +55,10 @@ fn merge_file(revoked: &RevokedCertificates, data_dir: &Path, is_read_only: bool
 
 pub(crate) async fn follow_store(revoked: Arc<RevokedCertificates>, stored: StoredList) {
     loop {
-        if let Err(error) = watch_store(&revoked, &stored).await {
-            report(&revoked.store_error, error.to_string());
+        match watch_store(&revoked, &stored).await {
+            // A shutdown may close the store before it ends this task.
+            Ok(()) | Err(StoredListError::Store(storage::Error::Closed)) => {}
+            Err(error) => report(&revoked.store_error, error.to_string()),
         }
         tokio::time::sleep(RETRY_INTERVAL).await;
     }
