@@ -19,6 +19,7 @@ use crate::activation;
 
 /// Runs the server until a signal or `--idle-exit` ends it. The flags include those `added` by the environment.
 pub(crate) fn server(flags: &Parsed, added: Option<&AddedFlags>) -> Result<()> {
+    platform::disable_huge_pages();
     let socket = activation::socket()?;
     let address = socket.as_ref().map(TcpListener::local_addr).transpose().context("LISTEN_FDS")?;
     let activated = address.map(|address| activation::with_address(flags, address)).transpose()?;

@@ -24,7 +24,7 @@ use std::{
 #[cfg(target_os = "linux")]
 use linux as os;
 pub use os::JEMALLOC_OPTIONS;
-pub use os::{allocate, clone_file, discard, is_in_memory, uptime};
+pub use os::{allocate, clone_file, disable_huge_pages, discard, is_in_memory, uptime};
 pub use port::reserve_port;
 #[cfg(not(target_os = "linux"))]
 use portable as os;

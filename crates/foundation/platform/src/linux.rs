@@ -22,6 +22,13 @@ use rustix::{
 pub const JEMALLOC_OPTIONS: &CStr =
     c"background_thread:true,dirty_decay_ms:1000,muzzy_decay_ms:0,prof:true,prof_active:true,lg_prof_sample:20";
 
+/// Keeps transparent huge pages out of this process. Where they are set to `always`, each thread's stack and each of the
+/// allocator's arenas would take 2 MiB at its first use, which triples the memory of a small server.
+pub fn disable_huge_pages() {
+    // A seccomp filter may refuse the call, which costs only memory.
+    let _ = rustix::thread::disable_transparent_huge_pages(true);
+}
+
 /// Returns the time since boot, including suspend.
 pub fn uptime() -> Duration {
     crate::read_clock(ClockId::Boottime)

@@ -16,6 +16,10 @@ use rustix::time::ClockId;
 pub const JEMALLOC_OPTIONS: &CStr =
     c"dirty_decay_ms:1000,muzzy_decay_ms:0,prof:true,prof_active:true,lg_prof_sample:20";
 
+/// Does nothing: POSIX has no transparent huge pages.
+#[cfg_attr(target_os = "linux", allow(dead_code, reason = "it has nothing to test"))]
+pub fn disable_huge_pages() {}
+
 /// Returns the time since boot. On macOS it includes sleep.
 pub(crate) fn uptime() -> Duration {
     crate::read_clock(ClockId::Monotonic)
