@@ -12,6 +12,7 @@ use auth::User;
 use futures_util::FutureExt as _;
 use http::{HeaderMap, HeaderValue, StatusCode, header::RETRY_AFTER};
 use parking_lot::Mutex;
+use storage::IdleWait;
 use tokio::sync::Semaphore;
 
 use super::{Pipeline, Reply, StepRecorder, Stop};
@@ -66,16 +67,8 @@ pub(super) async fn step(
     if let Concurrency::Fair { .. } = pipeline.concurrency {
         recorder.enter(PipelineStep::PriorityAndFairness);
     }
-    let (admitted, refusal) = pipeline.concurrency.admit(request, recorder.received(), &pipeline.metrics).await;
-    reply.admitted = admitted;
-    if let Some(refusal) = refusal {
-        recorder.not_admitted(request);
-        return Err(Stop::Response(refusal));
-    }
+    take_seat(pipeline, request, recorder.received(), recorder, reply).await?;
     recorder.admitted(request);
-    if let Some(admitted) = &mut reply.admitted {
-        admitted.share_with(request);
-    }
     let flow = reply.admitted.as_ref().and_then(|admitted| admitted.flow.as_ref());
     reply.requester = Requester { user: request.user.name.clone(), flow: flow.map(|flow| flow.names(request)) };
     if matches!(request.info.verb, Verb::List | Verb::Watch | Verb::DeleteCollection) {
@@ -86,17 +79,43 @@ pub(super) async fn step(
     Ok(())
 }
 
-/// Runs a handler, and frees its seat or permit if its create begins to wait for an etcd member. A level that was full
-/// of such creates would keep out everything else, including the renewals of Leases.
-pub(super) fn free_for_waiting_create<F: Future>(
+/// Waits for a seat or permit, with the patience of a request that has arrived at `since`.
+pub(super) async fn take_seat(
+    pipeline: &Pipeline,
+    request: &mut Request,
+    since: Instant,
+    recorder: &mut StepRecorder<'_>,
+    reply: &mut Reply,
+) -> Result<(), Stop> {
+    let (admitted, refusal) = pipeline.concurrency.admit(request, since, &pipeline.metrics).await;
+    reply.admitted = admitted;
+    if let Some(refusal) = refusal {
+        recorder.not_admitted(request);
+        return Err(Stop::Response(refusal));
+    }
+    if let Some(admitted) = &mut reply.admitted {
+        admitted.share_with(request);
+    }
+    Ok(())
+}
+
+/// Runs `work`, and frees the seat or permit if such a wait begins. A level that was full of waiting requests would keep
+/// out everything else, including the renewals of Leases.
+pub(super) fn free_during<F: Future>(
+    wait: IdleWait,
     admitted: &mut Option<Admitted>,
-    handler: Pin<&mut F>,
+    work: Pin<&mut F>,
 ) -> impl Future<Output = F::Output> {
-    storage::on_waiting_create(handler, move || {
+    storage::on_idle_wait(wait, work, move || {
         if let Some(admitted) = admitted {
             admitted.place = None;
         }
     })
+}
+
+/// Returns the wait after which a handler has little left to do. A list that waits for its cache may yet read the store.
+pub(super) fn last_wait(request: &Request) -> IdleWait {
+    if request.info.group == "authorization.k8s.io" { IdleWait::LaggingCache } else { IdleWait::Create }
 }
 
 impl Concurrency {
@@ -168,6 +187,11 @@ impl Admitted {
             request.extensions.insert(WatchSeat(Arc::downgrade(&seat)));
             self.place = Some(Box::new(seat));
         }
+    }
+
+    /// Returns whether the request has freed its seat or permit.
+    pub(super) fn has_left(&self) -> bool {
+        self.place.is_none()
     }
 
     /// Adds the response headers that identify the request's flow.

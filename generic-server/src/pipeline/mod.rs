@@ -124,17 +124,28 @@ impl Pipeline {
         Upload::of(&request).during(pin!(impersonate::step(self, authorizer, &mut request, recorder))).await?;
         not_ready::step(self, &request)?;
         Upload::of(&request).during(pin!(concurrency::step(self, &mut request, recorder, reply))).await?;
-        Upload::of(&request).during(pin!(authorize::step(authorizer, &request, recorder))).await?;
+        {
+            let decision = pin!(authorize::step(authorizer, &request, recorder));
+            let decision =
+                pin!(concurrency::free_during(storage::IdleWait::LaggingCache, &mut reply.admitted, decision));
+            Upload::of(&request).during(decision).await?;
+        }
+        if reply.admitted.as_ref().is_some_and(concurrency::Admitted::has_left) {
+            let upload = Upload::of(&request);
+            let mut seat = Box::pin(concurrency::take_seat(self, &mut request, Instant::now(), recorder, reply));
+            upload.during(seat.as_mut()).await?;
+        }
         reply.grants.upload = upload::step(&mut request)?;
         reply.grants.permissions = tracked.map(TrackedAuthorizer::into_grants).unwrap_or_default();
         if request.extensions.get::<OnUpgrade>().is_some() {
             request.extensions.insert(reply.grants.clone());
         }
         let deadline = request.deadline;
+        let last_wait = concurrency::last_wait(&request);
         let mut routed = |request: &Request, handler| recorder.routed(request, handler);
         let handler = pin!(self.front.dispatch(request, &mut routed));
         let handler = pin!(upload::enforce(reply.grants.upload.clone(), handler));
-        let handler = pin!(concurrency::free_for_waiting_create(&mut reply.admitted, handler));
+        let handler = pin!(concurrency::free_during(last_wait, &mut reply.admitted, handler));
         let served = reply.grants.unless_revoked(pin!(deadline::enforce(deadline, handler))).await;
         served.unwrap_or_else(|| Err(Status::unauthorized("Unauthorized"))).map_err(Stop::Status)
     }

@@ -1,6 +1,7 @@
 //! etcd in trouble: lost members, late and lost answers, restores, and exhausted limits.
 
 mod disagreement;
+mod lag;
 mod waiting_creates;
 
 use std::{

@@ -251,7 +251,7 @@ impl Registry {
         let put = self.backend.put(self, subject, put);
         let answer = {
             let put = pin!(put);
-            let put = pin!(storage::on_waiting_create(put, || held.waits_in_doubt()));
+            let put = pin!(storage::on_idle_wait(storage::IdleWait::Create, put, || held.waits_in_doubt()));
             write.audit.timed(Layer::Storage, span.within(put)).await
         };
         held.answered(&answer);

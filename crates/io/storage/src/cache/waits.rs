@@ -1,6 +1,6 @@
 //! Waits for a cache to reach a revision of the store.
 
-use std::time::Duration;
+use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 
 use tokio::time::Instant;
 
@@ -10,7 +10,7 @@ use super::{
     snapshot::Snapshot,
     writer::Phase,
 };
-use crate::Revision;
+use crate::{IdleWait, Revision, idle_waits};
 
 /// How often a waiting read requests progress from the store (same as upstream).
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
@@ -66,12 +66,18 @@ impl Cache {
     }
 
     async fn fresh(&self, revision: Revision, deadline: Instant) -> Result<Snapshot, CacheError> {
+        let begun = Instant::now();
         loop {
             let fresh = self.shared.fresh.notified();
             tokio::pin!(fresh);
             fresh.as_mut().enable();
+            let is_late = begun.elapsed() >= PROGRESS_INTERVAL;
             if self.has(revision) {
+                self.shared.is_lagging.store(is_late, Relaxed);
                 return Ok(self.latest());
+            }
+            if self.shared.is_lagging.fetch_or(is_late, Relaxed) || is_late {
+                idle_waits::begin(IdleWait::LaggingCache);
             }
             if self.phase() == Phase::Stopped {
                 return Err(CacheError::Stopped);

@@ -62,6 +62,8 @@ pub(super) struct Shared {
     pub(super) decode: Arc<dyn Decode>,
     pub(super) decodes_concurrently: AtomicBool,
     pub(super) detects_inconsistency: AtomicBool,
+    /// Whether a read has waited long for a revision, and none has been served promptly since.
+    pub(super) is_lagging: AtomicBool,
     pub(super) options: CacheOptions,
     /// The latest snapshot. Its changes are in the window by the time its revision is visible.
     latest: RwLock<Snapshot>,
@@ -95,6 +97,7 @@ impl Shared {
             decode,
             decodes_concurrently: AtomicBool::new(false),
             detects_inconsistency: AtomicBool::new(false),
+            is_lagging: AtomicBool::new(false),
             latest: RwLock::new(Snapshot::new(0, tree)),
             revision: AtomicU64::new(0),
             listed_at: AtomicU64::new(0),

@@ -20,7 +20,7 @@ use super::{
     convert::{Failure, failure, key_value, revision_of},
     members::{BACKOFF, Link, Members},
 };
-use crate::{Epoch, Error, KeyValue, Progress, Revision, waiting_creates};
+use crate::{Epoch, Error, IdleWait, KeyValue, Progress, Revision, idle_waits};
 
 /// How long a write in doubt may take to show up in a cluster that answers reads.
 const GRACE: Duration = Duration::from_secs(2);
@@ -175,7 +175,7 @@ impl Write<'_> {
     /// Waits until a create that was sent on `link` shows up, or no longer can. Its call has been cancelled, so it
     /// holds no stream to a member that serves.
     async fn wait_out(&self, link: &Link, has_failed: bool) -> Option<Answer> {
-        waiting_creates::begin();
+        idle_waits::begin(IdleWait::Create);
         let shown = async {
             loop {
                 sleep(SLOW_POLL_INTERVAL).await;
