@@ -7,12 +7,14 @@ use parking_lot::Mutex;
 
 use crate::error::CheckError;
 
-/// The most renderers or control planes that run at once.
+/// The most parsers, renderers or control planes that run at once.
 const MAX_WORKERS: usize = 8;
 
 /// Maps items on several cores, and keeps their order. The caller works too, so no further thread has to start.
 pub(crate) fn map<T: Send, R: Send>(items: Vec<T>, work: impl Fn(T) -> R + Sync) -> Vec<R> {
-    let workers = thread::available_parallelism().map_or(1, usize::from).min(MAX_WORKERS).min(items.len());
+    let cores = || thread::available_parallelism().map_or(1, usize::from);
+    // Counting the cores reads several files.
+    let workers = if items.len() < 2 { 1 } else { cores().min(MAX_WORKERS).min(items.len()) };
     let queue = Mutex::new(items.into_iter().enumerate());
     let next = || queue.lock().next();
     let drain = || std::iter::from_fn(next).map(|(index, item)| (index, work(item))).collect::<Vec<_>>();

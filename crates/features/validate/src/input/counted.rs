@@ -1,20 +1,25 @@
 //! Lets the limits refuse an input before its memory is spent.
 //!
-//! Values take up to fifty times the room of their text. Those of a large input are therefore dropped while it is
-//! counted, and built again once all of it is known to fit.
+//! Values take up to fifty times the room of their text. Beyond a budget, they are therefore dropped while the input
+//! is counted, and built again once all of it is known to fit.
 
-use std::collections::HashMap;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-use apimachinery::Value;
+use apimachinery::{Value, value::Size};
 
 use super::{
     Input, InputError, MAX_BYTES, Reader, outline,
     parse::{self, Object},
     walk::{Candidate, Kind},
 };
+use crate::{document::Document, threads};
 
-/// The length of text, with what aliases repeat, whose values are kept from the start.
-pub(super) const KEPT_BYTES: usize = 4 << 20;
+/// The memory of the values that are kept from the start, which holds about 15 MiB of usual manifests.
+pub(super) const KEPT_BYTES: usize = 64 << 20;
+/// The memory of one value in a tree, beside its text.
+const VALUE_BYTES: usize = 64;
+/// The length from which a document's items are counted before they are built.
+pub(super) const LONG_BYTES: usize = 4 << 20;
 
 /// Documents that count against the limits, and that [`Reader::load`] makes usable.
 pub(crate) struct Counted(pub(super) Input);
@@ -34,32 +39,36 @@ impl Reader {
 
     /// Gives the documents their whole values.
     pub(crate) fn load(&self, Counted(mut input): Counted) -> Input {
-        let (mut current, mut values) = (None, HashMap::new());
-        for document in &mut input.documents {
-            let entry = &self.entries[document.origin.0];
-            if entry.is_shed {
-                let place = (entry.file, entry.range.start);
-                if current.replace(place) != Some(place) {
-                    values = parse::values(&self.files[entry.file], &entry.range);
-                }
-                document.value = values.remove(&entry.item).expect("the same text has the same items");
+        let entry = |document: &Document| &self.entries[document.origin.0];
+        let place = |document: &Document| (entry(document).file, entry(document).range.start);
+        let by_place = input.documents.chunk_by_mut(|a, b| place(a) == place(b));
+        let shed = by_place.filter(|items| items.iter().any(|item| entry(item).is_shed)).collect();
+        threads::map(shed, |items: &mut [Document]| {
+            let mut values = parse::values(&self.files[entry(&items[0]).file], &entry(&items[0]).range);
+            for item in items {
+                item.value = values.remove(&entry(item).item).expect("the same text has the same items");
             }
-        }
+        });
         input
     }
 }
 
 /// Returns whether a large document is a `List` of more than `max` items.
 pub(super) fn is_long_list(text: &str, max: usize) -> bool {
-    text.len() > KEPT_BYTES && outline::count_items(text) > max
+    text.len() > LONG_BYTES && outline::count_items(text) > max
 }
 
-/// Cuts objects down to their kinds and names, if the input has grown to a large `total`. A Secret stays whole, because
-/// its values are kept out of reports from the start.
-pub(super) fn shed(objects: &mut [Object], total: usize) {
+/// Adds objects to the `memory` of the input, and cuts them down to their kinds and names if that is over the budget. A
+/// Secret stays whole, because its values are kept out of reports from the start.
+pub(super) fn shed(objects: &mut [Object], memory: &AtomicUsize) {
     const KEPT: [&[&str]; 4] = [&["apiVersion"], &["kind"], &["metadata", "name"], &["metadata", "namespace"]];
-    if total <= KEPT_BYTES {
-        return;
+    if memory.load(Relaxed) <= KEPT_BYTES {
+        let mut size = Size::default();
+        let measured = objects.iter().flat_map(|object| &object.value).try_for_each(|value| size.add(value));
+        let added = if measured.is_ok() { size.values * VALUE_BYTES + size.bytes } else { KEPT_BYTES + 1 };
+        if memory.fetch_add(added, Relaxed) + added <= KEPT_BYTES {
+            return;
+        }
     }
     for object in objects {
         let Some(value) = object.value.take_if(|value| value.str_at(&["kind"]) != Some("Secret")) else { continue };

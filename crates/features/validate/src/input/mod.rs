@@ -10,6 +10,7 @@ mod file;
 mod kubectl;
 mod locate;
 mod outline;
+mod parallel;
 mod parse;
 mod rendered;
 mod secret;
@@ -42,6 +43,7 @@ pub(crate) use self::{
 };
 use self::{
     file::SourceFile,
+    parallel::Parsing,
     parse::Object,
     walk::{Candidate, Kind},
 };
@@ -68,6 +70,8 @@ pub struct Reader {
     /// Every Secret, because a policy can quote one in the message for another object.
     secrets: Vec<Value>,
     bytes: usize,
+    /// The estimated memory of all values, in bytes.
+    memory: usize,
     has_read_stdin: bool,
     /// Directories, and what reports write in their place.
     aliases: Vec<(PathBuf, String)>,
@@ -305,7 +309,7 @@ impl Reader {
     }
 
     fn add(&mut self, candidate: &Candidate, bytes: Vec<u8>, input: &mut Input) -> Result<(), InputError> {
-        let mut total = self.bytes + bytes.len();
+        let total = self.bytes + bytes.len();
         if total > MAX_BYTES {
             return Err(InputError::TooLarge(candidate.name()));
         }
@@ -320,25 +324,17 @@ impl Reader {
         let room = MAX_DOCUMENTS.saturating_sub(self.entries.len());
         let pieces = split::pieces(&file, room).ok_or_else(|| InputError::TooMany(candidate.name()))?;
         file.templates = pieces.iter().filter_map(|piece| Some((piece.range.start, piece.template.clone()?))).collect();
-        let mut objects = Vec::new();
-        let mut has_manifest = !is_found;
-        for piece in &pieces {
-            let first = objects.len();
-            if counted::is_long_list(&file.text[piece.range.clone()], room - first) {
-                return Err(InputError::TooMany(file.name));
-            }
-            total += parse::objects(&file, piece, &mut objects, room);
-            if total > MAX_BYTES {
-                return Err(InputError::TooLarge(file.name));
-            }
-            if objects.len() > room {
-                return Err(InputError::TooMany(file.name));
-            }
-            has_manifest = has_manifest || skip::has_manifest(&candidate.path, &file.text, &objects[first..]);
-            counted::shed(&mut objects[first..], total);
-        }
-        if has_manifest {
-            self.bytes = total;
+        let parsing = Parsing {
+            file: &file,
+            path: &candidate.path,
+            room: room.into(),
+            bytes: total.into(),
+            memory: self.memory.into(),
+            has_manifest: (!is_found).into(),
+        };
+        let objects = parsing.objects(&pieces)?;
+        if parsing.has_manifest.into_inner() {
+            (self.bytes, self.memory) = (parsing.bytes.into_inner(), parsing.memory.into_inner());
             self.keep(file, objects, input);
         } else {
             self.skipped.push((file.name, SkipReason::NotManifest));
