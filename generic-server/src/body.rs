@@ -159,6 +159,11 @@ impl Body {
         matches!(self.kind, Kind::Other(_))
     }
 
+    /// Returns whether the body consists of cached pieces, so that [`Body::gzip`] is nearly free.
+    pub(crate) fn is_kept(&self) -> bool {
+        matches!(self.kind, Kind::Kept(..))
+    }
+
     /// Compresses the body as it is consumed. A proxied body is left unchanged.
     #[must_use]
     pub fn gzip(self) -> Self {

@@ -9,12 +9,37 @@ use crate::{body::Body, request::Request, response::Response};
 /// Smaller responses are sent uncompressed, since compression costs more than it saves (same as upstream).
 const THRESHOLD: u64 = 128 * 1024;
 
-/// Returns whether the response may be compressed: output of the chain's own handlers and metrics, but never a watch.
-pub(crate) fn allowed(request: &Request) -> bool {
-    let info = &request.info;
-    let ours = info.is_resource
-        || ["/api", "/apis", "/openapi/v2", "/metrics"].iter().any(|root| info.path.trim_end_matches('/') == *root);
-    ours && info.verb != Verb::Watch && takes_gzip(request.header(header::ACCEPT_ENCODING).unwrap_or(""))
+/// Which responses to a request are compressed.
+#[derive(Clone, Copy)]
+pub(crate) enum Eligible {
+    /// Those that are known to be large, except proxied ones.
+    Large,
+    /// Those that are kept compressed, whatever their size. Differs: upstream does not compress OpenAPI v3.
+    Kept,
+}
+
+impl Eligible {
+    /// Only the output of the chain's own handlers and metrics may be compressed, and never a watch.
+    pub(crate) fn of(request: &Request) -> Option<Self> {
+        let info = &request.info;
+        if info.verb == Verb::Watch || !takes_gzip(request.header(header::ACCEPT_ENCODING)?) {
+            return None;
+        }
+        let is_at = |root: &&str| info.path.trim_end_matches('/') == *root;
+        if info.is_resource || ["/api", "/apis", "/openapi/v2", "/metrics"].iter().any(is_at) {
+            return Some(Eligible::Large);
+        }
+        info.path.starts_with("/openapi/v3/").then_some(Eligible::Kept)
+    }
+
+    pub(crate) fn includes(self, response: &Response) -> bool {
+        let body = response.body();
+        let is_eligible = match self {
+            Eligible::Large => body.size_hint().lower() > THRESHOLD && !body.is_proxied(),
+            Eligible::Kept => body.is_kept(),
+        };
+        is_eligible && !response.headers().contains_key(header::CONTENT_ENCODING)
+    }
 }
 
 /// Returns whether the header lists gzip without parameters, matching upstream's parsing.
@@ -22,17 +47,8 @@ fn takes_gzip(accepted: &str) -> bool {
     accepted.split(',').any(|encoding| encoding.trim() == "gzip")
 }
 
-/// Returns whether a response is known to be large.
-pub(crate) fn is_large(response: &Response) -> bool {
-    response.body().size_hint().lower() > THRESHOLD
-}
-
-/// Compresses a response known to be large. Endless streams and proxied responses are left unchanged.
+/// Compresses an eligible response.
 pub(crate) fn compress(response: Response) -> Response {
-    if !is_large(&response) || response.body().is_proxied() || response.headers().contains_key(header::CONTENT_ENCODING)
-    {
-        return response;
-    }
     with_gzip_headers(response.map(Body::gzip))
 }
 
@@ -73,10 +89,9 @@ mod tests {
     #[test]
     fn only_large_answers_of_known_size_are_compressed() {
         let check = |body: Body, expect: bool| {
-            let response = compress(response::bytes(http::StatusCode::OK, "application/json", body));
-            let encoding = response.headers().get(header::CONTENT_ENCODING).and_then(|value| value.to_str().ok());
-            assert_eq!(encoding == Some("gzip"), expect);
-            assert_eq!(response.headers().contains_key(header::VARY), expect);
+            let response = response::bytes(http::StatusCode::OK, "application/json", body);
+            assert_eq!(Eligible::Large.includes(&response), expect);
+            assert!(!Eligible::Kept.includes(&response) && !Eligible::Large.includes(&compress(response)));
         };
         check(Body::full(vec![b'x'; 128 * 1024]), false);
         check(Body::full(vec![b'x'; 128 * 1024 + 1]), true);

@@ -10,7 +10,7 @@ use http_body_util::BodyExt as _;
 
 use super::{
     Body, BodyError,
-    piece::{HEADER, LIMIT, Packed, trailer},
+    piece::{HEADER, LIMIT, Packed, stored_block, trailer},
 };
 
 /// Fewer bytes are not worth a compressor, which each watcher of an event would have to set up.
@@ -29,11 +29,12 @@ impl Body {
             }
             let text = rest.split_to(rest.len().min(LIMIT));
             crc.update(&text);
-            let blocks = match u16::try_from(text.len()) {
-                Ok(length @ ..SMALL) => {
-                    [&[0][..], &length.to_le_bytes(), &(!length).to_le_bytes(), &text[..], &FLUSH].concat().into()
+            let blocks = match stored_block(&text, SMALL) {
+                Some(mut block) => {
+                    block.extend(FLUSH);
+                    block.into()
                 }
-                _ => {
+                None => {
                     // A long list would otherwise keep the thread.
                     tokio::task::yield_now().await;
                     Packed::of(&text, Compression::fast()).blocks

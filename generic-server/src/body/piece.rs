@@ -11,6 +11,8 @@ use flate2::{Compress, Compression, Crc, Decompress, FlushCompress, FlushDecompr
 
 /// The size at which content is split into pieces, which are decompressed one at a time.
 pub(super) const LIMIT: usize = 64 * 1024;
+/// Setting up a compressor costs more than sending so few bytes.
+const TINY: u16 = 512;
 /// The empty final block that ends a deflate stream.
 const LAST_BLOCK: [u8; 2] = [3, 0];
 /// The header of a gzip member: deflate, no name, no time, an unknown system.
@@ -91,6 +93,13 @@ impl Piece {
 
 impl Packed {
     pub(super) fn of(text: &[u8], level: Compression) -> Packed {
+        let blocks = stored_block(text, TINY).unwrap_or_else(|| Packed::deflate(text, level));
+        let mut crc = Crc::new();
+        crc.update(text);
+        Packed { blocks: blocks.into(), crc }
+    }
+
+    fn deflate(text: &[u8], level: Compression) -> Vec<u8> {
         let mut compress = Compress::new(level, false);
         let mut blocks = Vec::with_capacity(text.len() / 6 + 64);
         loop {
@@ -106,9 +115,7 @@ impl Packed {
             blocks.reserve(blocks.capacity().max(64));
         }
         blocks.shrink_to_fit();
-        let mut crc = Crc::new();
-        crc.update(text);
-        Packed { blocks: blocks.into(), crc }
+        blocks
     }
 
     fn text(&self, length: usize) -> Bytes {
@@ -117,6 +124,12 @@ impl Packed {
         debug_assert!(done.is_ok() && out.len() == length, "{done:?}: {} of {length} bytes", out.len());
         out.into()
     }
+}
+
+/// Returns a text as a deflate block without compression, if it is shorter than `limit`.
+pub(super) fn stored_block(text: &[u8], limit: u16) -> Option<Vec<u8>> {
+    let length = u16::try_from(text.len()).ok().filter(|length| *length < limit)?;
+    Some([&[0][..], &length.to_le_bytes(), &(!length).to_le_bytes(), text].concat())
 }
 
 /// Writes text as pieces that are cached in compressed form.

@@ -72,13 +72,14 @@ impl Members {
     }
 }
 
-/// Returns the text of members that follow others.
-pub(crate) fn following_text<'a>(
+/// Returns the text of members, which may follow others.
+pub(crate) fn members_text<'a>(
     form: (Flavor, Encoding, Part),
+    follows: bool,
     members: impl Iterator<Item = (&'a Str, &'a Value)>,
 ) -> Vec<u8> {
     let mut text = Vec::new();
-    members.for_each(|(name, value)| put_member(&mut text, form, true, name, value));
+    members.enumerate().for_each(|(i, (name, value))| put_member(&mut text, form, follows || i > 0, name, value));
     text
 }
 

@@ -21,7 +21,7 @@ use registry::{
 
 use super::{
     budget::{self, Charge},
-    members::{Encoding, Members, Part, Parts, following_text},
+    members::{Encoding, Members, Part, Parts, members_text},
     paths::Paths,
     schemas::Schemas,
     v2,
@@ -50,7 +50,8 @@ struct Source {
     hash: Digest,
 }
 
-/// A row's own paths and definitions, encoded to follow other members, and the definitions it references.
+/// A row's own paths and definitions, and the definitions it references. Except for v3's paths, they are encoded to
+/// follow other members.
 pub(crate) struct Added {
     pub(crate) parts: Parts,
     pub(crate) needs: Vec<TypeId>,
@@ -93,7 +94,8 @@ impl RowParts {
             let mut schemas = source.schemas(row, flavor);
             let item = paths_of(row, &mut schemas);
             let parts = if budget::has_room() {
-                let mut members = Members::following(flavor, encoding, Part::Paths);
+                let writer = if paths_follow(flavor) { Members::following } else { Members::first };
+                let mut members = writer(flavor, encoding, Part::Paths);
                 members.put_all(&item);
                 let paths = members.finish();
                 let mut members = Members::following(flavor, encoding, Part::Definitions);
@@ -120,6 +122,11 @@ impl Source {
         }
         schemas
     }
+}
+
+/// Returns whether other paths always precede a row's. A v3 document has only those of custom resources.
+fn paths_follow(flavor: Flavor) -> bool {
+    flavor == Flavor::V2
 }
 
 /// Returns a row's paths, and adds the built-in definitions that they reference to `schemas`.
@@ -163,11 +170,11 @@ impl OnDemand {
 
     fn paths_text(&self, paths: &Value) -> Vec<u8> {
         let members = paths.as_object().into_iter().flatten().map(|(name, item)| (name, item));
-        following_text((self.flavor, self.encoding, Part::Paths), members)
+        members_text((self.flavor, self.encoding, Part::Paths), paths_follow(self.flavor), members)
     }
 
     fn definitions_text(&self, schemas: &Schemas) -> Vec<u8> {
-        following_text((self.flavor, self.encoding, Part::Definitions), schemas.others())
+        members_text((self.flavor, self.encoding, Part::Definitions), true, schemas.others())
     }
 }
 

@@ -26,7 +26,7 @@ pub(super) struct Reply {
     is_resource: bool,
     audit_id: Str,
     origin: Option<String>,
-    may_compress: bool,
+    compressed: Option<compress::Eligible>,
     has_extra_space: bool,
     /// Whether the request is long-running.
     pub(super) lasts: bool,
@@ -58,7 +58,7 @@ impl Reply {
             is_resource: request.info.is_resource,
             audit_id: request.audit_id.clone(),
             origin: request.header(header::ORIGIN).map(str::to_owned),
-            may_compress: pipeline.compress && compress::allowed(request),
+            compressed: if pipeline.compress { compress::Eligible::of(request) } else { None },
             has_extra_space: authenticate::has_extra_space(request),
             lasts: false,
             deadline: None,
@@ -94,7 +94,7 @@ impl Reply {
         if let Some(notes) = &self.token_notes {
             response = response::add_warnings(response, &notes.warnings);
         }
-        if self.may_compress && compress::is_large(&response) {
+        if self.compressed.is_some_and(|eligible| eligible.includes(&response)) {
             let pace = self.pace.clone().unwrap_or_else(|| Pace::new(self.requester.clone()));
             response = compress::compress(response.map(|body| body.paced(pace)));
         }

@@ -326,13 +326,11 @@ fn custom(rows: &[Arc<TableEntry>], encoding: Encoding, shared: &Shared, publish
     let (mut parts, mut needs) = (Parts::default(), BTreeSet::new());
     for entry in rows {
         let added = entry.openapi.added(&entry.row, published, Flavor::V3, encoding);
+        if encoding == Encoding::Json && !parts.paths.is_empty() && !added.parts.paths.is_empty() {
+            parts.paths.push(Piece::plain(b",".as_slice()));
+        }
         parts.add(added);
         needs.extend(added.needs.iter().copied());
-    }
-    if encoding == Encoding::Json
-        && let Some(first) = parts.paths.first_mut()
-    {
-        *first = Piece::plain(first.text().slice(1..)); // drop the leading comma
     }
     let own = std::mem::take(&mut parts.definitions);
     parts.definitions = shared.first(Flavor::V3, encoding, needs);

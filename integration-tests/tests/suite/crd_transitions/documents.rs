@@ -19,6 +19,19 @@ fn get(server: &Server, path: &str, accept: &str, encoding: &str) -> Reply {
     reply
 }
 
+fn is_gzip(reply: &Reply) -> bool {
+    reply.headers.iter().any(|(name, value)| name == "content-encoding" && value == "gzip")
+}
+
+fn unpacked(reply: &Reply) -> Vec<u8> {
+    if !is_gzip(reply) {
+        return reply.body.clone();
+    }
+    let mut text = Vec::new();
+    flate2::read::GzDecoder::new(&reply.body[..]).read_to_end(&mut text).expect("a gzip member");
+    text
+}
+
 /// Returns all documents of the CRDs, and whether the last was compressed in advance, as only kept pieces are.
 fn documents(server: &Server) -> (Vec<Vec<u8>>, bool) {
     let media = |version: &str| {
@@ -27,12 +40,15 @@ fn documents(server: &Server) -> (Vec<Vec<u8>>, bool) {
     let mut all = Vec::new();
     for group in 0..GROUPS {
         let path = format!("/openapi/v3/apis/g{group}.test/v1");
-        all.extend(media("v3").map(|accept| get(server, &path, &accept, "identity").body));
+        for accept in media("v3") {
+            let (plain, packed) = (get(server, &path, &accept, "identity"), get(server, &path, &accept, "gzip"));
+            assert!(!is_gzip(&plain) && plain.body == unpacked(&packed), "{path}");
+            all.push(plain.body);
+        }
     }
     all.extend(media("v2").map(|accept| get(server, "/openapi/v2", &accept, "identity").body));
-    let (packed, mut unpacked) = (get(server, "/openapi/v2", "application/json", "gzip"), Vec::new());
-    flate2::read::GzDecoder::new(&packed.body[..]).read_to_end(&mut unpacked).expect("a gzip member");
-    all.push(unpacked);
+    let packed = get(server, "/openapi/v2", "application/json", "gzip");
+    all.push(unpacked(&packed));
     (all, packed.headers.iter().any(|(name, _)| name == "content-length"))
 }
 
@@ -47,7 +63,9 @@ fn documents_beyond_the_budget_are_the_same() {
         server.made(CRDS, crd::definition(&name, &format!("K{number}"), "Namespaced", &[version]));
     }
     let (expected, is_kept) = documents(&server);
-    assert!(is_kept);
+    assert!(is_kept && is_gzip(&get(&server, "/openapi/v3/apis/g0.test/v1", "application/json", "gzip")));
+    let first: serde_json::Value = serde_json::from_slice(&expected[0]).expect("JSON");
+    assert!(["k0s", "k6s"].iter().all(|plural| first["paths"][format!("/apis/g0.test/v1/{plural}")].is_object()));
     server.kill();
     server.set_env("GOMEMLIMIT", "1MiB");
     server.run();
