@@ -12,7 +12,7 @@ use apimachinery::{
     codec::{Media, cbor, json, protobuf, scan},
     meta::{status::Status, time},
     object,
-    schema::raw,
+    schema::{self, raw},
 };
 use audit::{Layer, Recorder};
 use bytes::{BufMut, Bytes, BytesMut};
@@ -282,7 +282,7 @@ impl View {
     /// Encodes an object's JSON in the requested form. `columns` includes column definitions in a single-row table.
     pub(crate) fn encode_one(&self, bytes: &Bytes, columns: bool) -> Result<Bytes, Status> {
         Ok(match self.accepted.form {
-            Form::Table { .. } => self.encode_table(&decode(bytes)?, columns),
+            Form::Table { .. } => self.encode_table(&decode_lazily(bytes)?, columns),
             Form::Metadata { .. } | Form::MetadataList { .. } => self.encode_metadata(bytes)?,
             Form::Whole | Form::Aggregated { .. } => self.encode_json(bytes)?,
         })
@@ -470,6 +470,11 @@ fn decode(bytes: &Bytes) -> Result<Value, Status> {
     raw::decode(bytes).map_err(|error| unservable(bytes, error))
 }
 
+/// Like [`decode`], for a table. It parses only the parts that the printer reads, and the others are copied as text.
+fn decode_lazily(bytes: &Bytes) -> Result<Value, Status> {
+    schema::decode_served(bytes).map_err(|error| unservable(bytes, error))
+}
+
 /// Builds the error for an object that cannot be encoded. It names the object, which may be failing a whole list.
 fn unservable(json: &[u8], why: impl Display) -> Status {
     let text = |name: &str| scan::text(json, &["metadata", name]).unwrap_or_default();
@@ -482,12 +487,13 @@ fn unservable(json: &[u8], why: impl Display) -> Status {
 
 /// Builds a PartialObjectMetadata from an object's bytes without parsing the rest.
 fn metadata_document(bytes: &Bytes, beta: bool) -> Result<Bytes, Status> {
-    let metadata = scan::metadata(bytes).ok_or_else(|| Status::internal_error("an object without metadata"))?;
-    let mut out = BytesMut::with_capacity(metadata.range.len() + 96);
+    let metadata =
+        scan::field(bytes, &["metadata"]).ok_or_else(|| Status::internal_error("an object without metadata"))?;
+    let mut out = BytesMut::with_capacity(metadata.len() + 96);
     out.put_slice(b"{\"kind\":\"PartialObjectMetadata\",\"apiVersion\":\"");
     out.put_slice(meta_version(beta).as_bytes());
     out.put_slice(b"\",\"metadata\":");
-    out.put_slice(&bytes[metadata.range]);
+    out.put_slice(metadata);
     out.put_u8(b'}');
     Ok(out.freeze())
 }

@@ -12,6 +12,7 @@ mod rbac;
 mod rows;
 mod served;
 mod summaries;
+mod tables;
 #[path = "../../../crates/foundation/apimachinery/tests/integration/typed/mod.rs"]
 mod typed;
 mod writes;

@@ -1,9 +1,9 @@
 //! Streams a list body. Objects are encoded into pieces as the client reads, so a list of any size needs memory only
 //! for its index and one piece.
 //!
-//! Errors are detected before headers are sent: the first pieces are built then, and any object that has never been
-//! parsed is parsed once. A list is truncated only if a conversion webhook fails after the first few megabytes, or if
-//! its client is too slow.
+//! Errors are detected before headers are sent: the first pieces are built then, and the cache holds only JSON that this
+//! server has encoded. A list is truncated only if a conversion webhook fails after the first few megabytes, or if its
+//! client is too slow.
 
 mod items;
 mod layout;
@@ -62,7 +62,7 @@ impl View {
             objects.sort_by_cached_key(|object| rank(&object.json()));
         }
         if matches!(self.accepted.form, Form::Table { .. }) {
-            let mut values = objects.iter().filter_map(|object| apimachinery::json::decode(&object.json()).ok());
+            let mut values = objects.iter().filter_map(|object| super::decode_lazily(&object.json()).ok());
             if let Some(printer) = self.printer.for_list(&mut values) {
                 self.printer = printer;
             }
@@ -95,7 +95,6 @@ impl View {
         let body = if whole {
             Body::chunks(made, Some(size))
         } else {
-            pieces.check_rest().await?;
             pieces.source = pieces.source.under_budget();
             let length = pieces.length;
             let rest = pieces.into_stream();

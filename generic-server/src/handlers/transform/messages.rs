@@ -14,9 +14,8 @@ use storage::cache::{FormId, Object};
 use super::View;
 use crate::negotiate::Form;
 
-/// The object note that holds [`SOUND`] if its bytes are known to be valid JSON, or the size of its protobuf message.
-pub(super) const NOTE_WHOLE: usize = 0;
-pub(super) const SOUND: u32 = 1;
+/// The object note that holds the size of its protobuf message.
+const NOTE_WHOLE: usize = 0;
 /// The object note that holds the size of its metadata's protobuf message.
 const NOTE_METADATA: usize = 1;
 
@@ -90,7 +89,7 @@ impl View {
     /// Returns the length of an object's message in this view, if it has been encoded before.
     pub(super) fn noted_len(&self, object: &Object) -> Option<usize> {
         let len = object.note(self.note()?);
-        (len > SOUND).then_some(len as usize)
+        (len > 0).then_some(len as usize)
     }
 
     /// Remembers the length of an object's message in this view.

@@ -99,8 +99,8 @@ impl Encoded {
 }
 
 impl Source for Encoded {
-    fn text(&self) -> &str {
-        &self.text
+    fn text(&self) -> &[u8] {
+        self.text.as_bytes()
     }
 
     fn values(&self) -> usize {

@@ -48,7 +48,7 @@ pub fn is_longer_than(value: &Value, limit: usize) -> bool {
 
 fn encode_members(out: &mut Vec<u8>, members: &Map) {
     if let Some(source) = members.source() {
-        return out.extend_from_slice(source.text().as_bytes());
+        return out.extend_from_slice(source.text());
     }
     if members.is_empty() {
         return out.extend_from_slice(b"{}");
@@ -92,7 +92,7 @@ fn write_pretty(out: &mut Vec<u8>, value: &Value, level: usize) {
             out.push(b']');
         }
         Value::Object(members) if let Some(source) = members.source().filter(|source| source.sent().is_some()) => {
-            super::verbatim::indent(out, source.text(), level);
+            super::verbatim::indent(out, &String::from_utf8_lossy(source.text()), level);
         }
         Value::Object(members) if !members.is_empty() => {
             for (i, (name, value)) in members.iter().enumerate() {

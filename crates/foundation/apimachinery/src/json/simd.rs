@@ -49,31 +49,23 @@ pub(super) fn first_difference(bytes: &[u8], a: usize, b: usize, len: usize) -> 
     None
 }
 
-/// Returns the end of the object or list that begins at `start`, or `None` if it has none or one of its strings has a
-/// control character. Nothing else is validated.
+/// Returns the end of the object or list that begins at `start`, or `None` if it has none. Nothing else is validated.
 #[inline(never)] // keeps the skipping of strings and numbers cheap
 pub(super) fn container_end(bytes: &[u8], start: usize) -> Option<usize> {
-    let (mut pos, mut depth, mut strings) = (start + 1, 1usize, Strings::default());
-    while pos < bytes.len() {
-        let block = Block::of(&window(bytes, pos));
-        let quoted = strings.within(&block);
+    let mut depth = 1usize;
+    for (pos, block, quoted) in Blocks::of(bytes, start + 1) {
         let (opens, closes) = (block.opens & !quoted, block.closes & !quoted);
         // Empty containers, which field sets are full of, leave the depth as it is.
         let empty = opens & (closes >> 1);
-        let invalid = block.controls & quoted;
-        let mut stops = (opens | closes | invalid) & !(empty | empty << 1);
+        let mut stops = (opens | closes) & !(empty | empty << 1);
         while stops != 0 {
             let at = stops.trailing_zeros();
-            if invalid >> at & 1 != 0 {
-                return None;
-            }
             depth = depth + 2 * (opens >> at & 1) as usize - 1;
             if depth == 0 {
                 return Some(pos + at as usize + 1);
             }
             stops &= stops - 1;
         }
-        pos += 64;
     }
     None
 }
@@ -83,19 +75,17 @@ pub(crate) struct Structure {
     pub(crate) opens: u64,
     pub(crate) closes: u64,
     pub(crate) commas: u64,
-    /// Whether there is no whitespace outside strings, and no control character.
+    /// Whether there is no whitespace or control character outside strings.
     pub(crate) is_compact: bool,
 }
 
-/// Returns the offset and structure of each block of a text.
+/// Returns the offset and structure of each block of a text, except for some that are all in one string.
 #[inline]
 pub(crate) fn structure(bytes: &[u8]) -> impl Iterator<Item = (usize, Structure)> {
-    let mut strings = Strings::default();
-    (0..bytes.len()).step_by(64).map(move |pos| {
-        let block = Block::of(&window(bytes, pos));
-        let bare = !strings.within(&block) & u64::MAX >> (pos + 64).saturating_sub(bytes.len());
+    Blocks::of(bytes, 0).map(move |(pos, block, quoted)| {
+        let bare = !quoted & u64::MAX >> (pos + 64).saturating_sub(bytes.len());
         let (opens, closes, commas) = (block.opens & bare, block.closes & bare, block.commas & bare);
-        (pos, Structure { opens, closes, commas, is_compact: (block.controls | block.spaces & bare) == 0 })
+        (pos, Structure { opens, closes, commas, is_compact: block.blanks & bare == 0 })
     })
 }
 
@@ -151,9 +141,9 @@ struct Block {
     backslashes: u64,
     opens: u64,
     closes: u64,
-    controls: u64,
     commas: u64,
-    spaces: u64,
+    /// Spaces and control characters.
+    blanks: u64,
 }
 
 impl Block {
@@ -168,12 +158,51 @@ impl Block {
             block.backslashes |= bits(equal(lane, b'\\')) << (16 * i);
             block.opens |= bits(equal(folded, b'{')) << (16 * i);
             block.closes |= bits(equal(folded, b'}')) << (16 * i);
-            block.controls |= bits(controls(lane)) << (16 * i);
             block.commas |= bits(equal(lane, b',')) << (16 * i);
-            block.spaces |= bits(equal(lane, b' ')) << (16 * i);
+            block.blanks |= bits(lane.min(u8x16::new([b' '; 16])).cmp_eq(lane)) << (16 * i);
         }
         block
     }
+}
+
+/// The blocks of a text, each with its offset and its bytes that are in strings. It leaps over long strings.
+struct Blocks<'a> {
+    bytes: &'a [u8],
+    pos: usize,
+    strings: Strings,
+}
+
+impl<'a> Blocks<'a> {
+    /// Starts at a position outside strings.
+    #[inline(always)]
+    fn of(bytes: &'a [u8], pos: usize) -> Self {
+        Blocks { bytes, pos, strings: Strings::default() }
+    }
+}
+
+impl Iterator for Blocks<'_> {
+    type Item = (usize, Block, u64);
+
+    #[inline(always)] // each caller needs only some classes
+    fn next(&mut self) -> Option<Self::Item> {
+        let pos = Some(self.pos).filter(|pos| *pos < self.bytes.len())?;
+        let block = Block::of(&window(self.bytes, pos));
+        let quoted = self.strings.within(&block);
+        self.pos += 64;
+        if block.quotes == 0 && quoted != 0 {
+            let (len, escaped) = to_next_quote(self.bytes.get(self.pos..).unwrap_or_default(), self.strings.escaped);
+            (self.pos, self.strings.escaped) = (self.pos + len, escaped);
+        }
+        Some((pos, block, quoted))
+    }
+}
+
+/// Returns the distance to the next quote in a string, and 1 if that is escaped. `escaped` is 1 if the first byte is.
+#[inline(never)]
+fn to_next_quote(rest: &[u8], escaped: u64) -> (usize, u64) {
+    let len = memchr::memchr(b'"', rest).unwrap_or(rest.len());
+    let backslashes = rest[..len].iter().rev().take_while(|byte| **byte == b'\\').count();
+    (len, (backslashes as u64 + if backslashes == len { escaped } else { 0 }) & 1)
 }
 
 /// What one block's strings carry over into the next. See Langdale and Lemire, "Parsing Gigabytes of JSON per Second".
@@ -224,6 +253,20 @@ fn bits(mask: u8x16) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn long_strings_end_at_their_own_quote() {
+        for (before, backslashes, after) in
+            (60..200).flat_map(|before| [0, 1, 2, 3, 64, 65, 130, 131].map(|run| (before, run, 200 - before)))
+        {
+            // An odd run escapes the quote after it, so the string goes on.
+            let rest = if backslashes % 2 == 1 { format!("{}\"", "]".repeat(after)) } else { String::new() };
+            let text = format!("[\"{}{}\"{rest},{{}}]", "}".repeat(before), "\\".repeat(backslashes));
+            assert_eq!(container_end(format!("{text}]\"").as_bytes(), 0), Some(text.len()), "{text}");
+            let commas: u32 = structure(text.as_bytes()).map(|(_, block)| block.commas.count_ones()).sum();
+            assert_eq!(commas, 1, "{text}");
+        }
+    }
 
     #[test]
     fn plain_runs_end_where_a_look_at_each_byte_says() {

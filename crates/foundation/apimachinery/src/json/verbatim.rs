@@ -72,8 +72,8 @@ struct Verbatim {
 }
 
 impl Source for Verbatim {
-    fn text(&self) -> &str {
-        &self.stored
+    fn text(&self) -> &[u8] {
+        self.stored.as_bytes()
     }
 
     fn sent(&self) -> Option<&str> {

@@ -38,6 +38,6 @@ pub use pattern::Pattern;
 pub use prune::prune;
 pub(crate) use prune::prune_part;
 pub use quantities::align_quantities;
-pub use stored::decode_stored;
+pub use stored::{decode_served, decode_stored};
 pub use types::*;
 pub use validate::{Semantics, has_format, is_format_of, is_unchanged, validate, validate_lists, validate_update};

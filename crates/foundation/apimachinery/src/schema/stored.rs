@@ -1,11 +1,13 @@
-//! Reads a stored built-in object lazily, so that a write costs little for the parts that it leaves alone.
+//! Reads a stored object lazily, so that a write or a table costs little for the parts that it leaves alone.
 //!
 //! One pass finds where each nested object ends. An object is parsed, one level at a time, when something reads it. For
 //! as long as nothing modifies it, it is encoded by copying its text, and decoding and defaulting skip it.
 
 use std::{ptr, sync::Arc};
 
-use super::{Schema, Shape};
+use bytes::Bytes;
+
+use super::{Schema, Shape, raw};
 use crate::{
     Map, Str, Value,
     json::{
@@ -16,8 +18,8 @@ use crate::{
     value::{MAX_DEFERRED_DEPTH, Source},
 };
 
-/// The size of the largest document that is read lazily. Its text counts against [`crate::value::Size::LIMIT`] with its
-/// escapes, so it must be far below that.
+/// The size of the largest document that a write reads lazily. Its text counts against [`crate::value::Size::LIMIT`] with
+/// its escapes, so it must be far below that.
 const MAX_LEN: usize = 1 << 20;
 
 /// Decodes an object of a built-in type, like [`json::decode`], but parses its parts only when they are read. Any part
@@ -28,15 +30,29 @@ const MAX_LEN: usize = 1 << 20;
 ///
 /// # Panics
 /// Reading a part panics if its text is not JSON.
-pub fn decode_stored(schema: &'static Schema, bytes: &[u8]) -> Result<Value, JsonError> {
-    let Some(document) = Document::index(bytes) else { return json::decode(bytes) };
-    let mut object = Map::from_sorted(Part::new(&Arc::new(document), 0, Some(schema.resolve())).parse());
+pub fn decode_stored(schema: &'static Schema, bytes: &Bytes) -> Result<Value, JsonError> {
+    let lazy = if bytes.len() <= MAX_LEN { root(bytes, Some(schema.resolve())) } else { None };
+    lazy.map_or_else(|| json::decode(bytes), Ok)
+}
+
+/// Like [`decode_stored`], for an object of any type and size that is only read. The result equals [`raw::decode`]'s.
+///
+/// # Panics
+/// Reading a part panics if its text is not JSON.
+pub fn decode_served(bytes: &Bytes) -> Result<Value, JsonError> {
+    let Some(mut object) = root(bytes, None) else { return raw::decode(bytes) };
+    raw::keep_text(&mut object, bytes);
+    Ok(object)
+}
+
+fn root(bytes: &Bytes, schema: Option<&'static Schema>) -> Option<Value> {
+    let mut object = Map::from_sorted(Part::new(&Arc::new(Document::index(bytes)?), 0, schema).parse());
     if let Some(Value::Object(metadata)) = object.get_mut("metadata")
         && let Some(source) = metadata.source()
     {
         *metadata = Map::from_sorted(source.parse());
     }
-    Ok(Value::Object(object))
+    Some(Value::Object(object))
 }
 
 /// Returns whether a value is an unmodified part of a stored object, where it had this resolved schema. A patch may have
@@ -52,7 +68,7 @@ fn address(schema: &Schema) -> usize {
 
 /// A text and its non-empty objects, in the order of their opening braces.
 struct Document {
-    text: Box<str>,
+    text: Bytes,
     objects: Vec<Extent>,
 }
 
@@ -77,12 +93,13 @@ struct Open {
 }
 
 impl Document {
-    /// Finds the objects. Returns `None` unless the text is one compact object of moderate size and depth.
-    fn index(bytes: &[u8]) -> Option<Document> {
-        if bytes.len() > MAX_LEN || !bytes.starts_with(b"{\"") {
+    /// Finds the objects. Returns `None` unless the text is one compact object of moderate depth.
+    fn index(text: &Bytes) -> Option<Document> {
+        let bytes = &text[..];
+        if u32::try_from(bytes.len()).is_err() || !bytes.starts_with(b"{\"") {
             return None;
         }
-        let mut objects: Vec<Extent> = Vec::with_capacity(bytes.len() / 40);
+        let mut objects: Vec<Extent> = Vec::with_capacity((bytes.len() / 40).min(2048));
         let mut open = [Open::default(); MAX_DEFERRED_DEPTH - 1]; // and one level of empty containers
         let (mut depth, mut here, mut all, mut carry) = (0usize, 0, 0, 0);
         for (offset, Structure { opens, closes, mut commas, is_compact }) in structure(bytes) {
@@ -119,8 +136,7 @@ impl Document {
                     *it = Extent { end: pos as u32 + 1, next, members: here, values: all - it.values, ..*it };
                 }
                 if depth == 0 {
-                    let text = std::str::from_utf8(bytes).ok().filter(|_| pos + 1 == bytes.len())?;
-                    return Some(Document { text: text.into(), objects });
+                    return (pos + 1 == bytes.len()).then(|| Document { text: text.clone(), objects });
                 }
                 here = siblings;
             }
@@ -170,9 +186,13 @@ impl Part {
 }
 
 impl Source for Part {
-    fn text(&self) -> &str {
+    fn text(&self) -> &[u8] {
         let Extent { start, end, .. } = self.extent();
         &self.document.text[start as usize..end as usize]
+    }
+
+    fn members(&self) -> Option<usize> {
+        Some(self.extent().members as usize)
     }
 
     fn values(&self) -> usize {
@@ -184,8 +204,9 @@ impl Source for Part {
     }
 
     fn parse(&self) -> Vec<(Str, Value)> {
-        let Extent { start, members: count, .. } = self.extent();
-        let mut cursor = Cursor { document: &self.document, pos: start as usize, object: self.index + 1 };
+        let Extent { start, end, members: count, .. } = self.extent();
+        let mut cursor = Cursor { document: &self.document, pos: 0, end, object: 0, run: "", run_start: 0 };
+        cursor.go_to(start, self.index + 1);
         let mut members = Vec::with_capacity(count as usize);
         for _ in 0..count {
             cursor.pos += 1; // the brace or a comma
@@ -198,18 +219,34 @@ impl Source for Part {
     }
 }
 
-/// A position in a document.
+/// A position in one object of a document.
 struct Cursor<'a> {
     document: &'a Arc<Document>,
     pos: usize,
+    /// The end of the object.
+    end: u32,
     /// The index of the next object.
     object: usize,
+    /// The text up to that object. Only this much is checked as UTF-8, since the objects may never be read.
+    run: &'a str,
+    run_start: usize,
 }
 
-impl Cursor<'_> {
+impl<'a> Cursor<'a> {
+    fn go_to(&mut self, pos: u32, object: usize) {
+        let stop = self.document.objects.get(object).map_or(self.end, |next| next.start.min(self.end));
+        (self.pos, self.run_start, self.object) = (pos as usize, pos as usize, object);
+        self.run = str::from_utf8(&self.document.text[pos as usize..stop as usize]).expect(TRUSTED);
+    }
+
+    #[inline(always)]
+    fn text(&self, start: usize, end: usize) -> &'a str {
+        &self.run[start - self.run_start..end - self.run_start]
+    }
+
     #[inline]
     fn value(&mut self, schema: impl FnOnce() -> Option<&'static Schema>) -> Value {
-        match &self.document.text.as_bytes()[self.pos..] {
+        match &self.document.text[self.pos..] {
             [b'"', ..] => Value::String(self.string()),
             [b'{', b'}', ..] => {
                 self.pos += 2;
@@ -218,13 +255,13 @@ impl Cursor<'_> {
             [b'{', ..] => {
                 let part = Part::new(self.document, self.object, schema());
                 let Extent { end, next, .. } = part.extent();
-                (self.pos, self.object) = (end as usize, next as usize);
+                self.go_to(end, next as usize);
                 Value::Object(Map::deferred(part))
             }
             [b'[', ..] => self.list(schema()),
             rest => {
                 let len = rest.iter().position(|byte| matches!(byte, b',' | b'}' | b']')).unwrap_or(rest.len());
-                let text = &self.document.text[self.pos..self.pos + len];
+                let text = self.text(self.pos, self.pos + len);
                 self.pos += len;
                 match text {
                     "true" => Value::Bool(true),
@@ -241,7 +278,7 @@ impl Cursor<'_> {
             Some(Shape::List(items)) => Some(items.resolve()),
             _ => None,
         };
-        let bytes = self.document.text.as_bytes();
+        let bytes = &self.document.text[..];
         let mut items = Vec::new();
         self.pos += usize::from(bytes[self.pos + 1] == b']');
         while bytes[self.pos] != b']' {
@@ -255,20 +292,20 @@ impl Cursor<'_> {
 
     #[inline(always)]
     fn string(&mut self) -> Str {
-        let (text, start) = (&*self.document.text, self.pos);
-        let end = plain_end(text.as_bytes(), start + 1);
-        if text.as_bytes()[end] == b'"' {
+        let (bytes, start) = (&self.document.text[..], self.pos);
+        let end = plain_end(bytes, start + 1);
+        if bytes[end] == b'"' {
             self.pos = end + 1;
-            return Str::new(&text[start + 1..end]);
+            return Str::new(self.text(start + 1, end));
         }
         self.escaped_string()
     }
 
     #[inline(never)]
     fn escaped_string(&mut self) -> Str {
-        let (text, start) = (&*self.document.text, self.pos);
-        self.pos = string_end(text.as_bytes(), start).expect(TRUSTED) + 1;
-        json::unquote(&text[start..self.pos]).expect(TRUSTED)
+        let start = self.pos;
+        self.pos = string_end(&self.document.text, start).expect(TRUSTED) + 1;
+        json::unquote(self.text(start, self.pos)).expect(TRUSTED)
     }
 }
 
@@ -293,7 +330,7 @@ mod tests {
     }
 
     fn read(text: &str) -> Value {
-        decode_stored(pod(), text.as_bytes()).expect(text)
+        decode_stored(pod(), &text.to_owned().into()).expect(text)
     }
 
     #[test]
@@ -311,7 +348,7 @@ mod tests {
             assert_eq!(lazy, eager, "{text}");
         }
         for malformed in [r#"{"a":{"b":1}"#, r#"{"a":[1}}"#, r#"{"a":1}}"#, r#"{"a":"b}"#] {
-            assert!(decode_stored(pod(), malformed.as_bytes()).is_err(), "{malformed}");
+            assert!(decode_stored(pod(), &malformed.into()).is_err(), "{malformed}");
         }
     }
 

@@ -10,10 +10,15 @@ pub(crate) const MAX_DEFERRED_DEPTH: usize = 64;
 /// The text of a non-empty object.
 pub(crate) trait Source: Send + Sync {
     /// Returns the object as the JSON encoder writes it.
-    fn text(&self) -> &str;
+    fn text(&self) -> &[u8];
 
     /// Returns the text that a client sent, if this is a raw extension and not a part of a stored document.
     fn sent(&self) -> Option<&str> {
+        None
+    }
+
+    /// Returns the number of its own members, if that is known without parsing them.
+    fn members(&self) -> Option<usize> {
         None
     }
 

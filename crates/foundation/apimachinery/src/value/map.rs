@@ -186,7 +186,7 @@ impl Map {
 
     /// Returns the number of members.
     pub fn len(&self) -> usize {
-        self.entries().len()
+        self.source().and_then(Source::members).unwrap_or_else(|| self.entries().len())
     }
 
     /// Returns whether the map is empty.

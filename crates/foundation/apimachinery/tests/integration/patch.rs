@@ -337,7 +337,7 @@ proptest! {
             &|old| apply_pod(Some(old), &patch, "b", true).ok(),
         ];
         for patch in patches {
-            let lazy = schema::decode_stored(schema(), stored.as_bytes()).expect("JSON");
+            let lazy = schema::decode_stored(schema(), &stored.clone().into()).expect("JSON");
             prop_assert_eq!(patched(&lazy, patch), patched(&eager, patch));
         }
     }

@@ -105,7 +105,7 @@ proptest! {
     #[test]
     fn lazy_reads_agree_with_the_tree(a in value(), b in value()) {
         let tree = object! { "a" => object! { "a" => a }, "b" => b };
-        let lazy = schema::decode_stored(builtin::object_meta(), &json::encode(&tree)).expect("JSON");
+        let lazy = schema::decode_stored(builtin::object_meta(), &json::encode(&tree).into()).expect("JSON");
         prop_assert!(lazy.get("a").and_then(Value::as_object).is_some_and(|part| part.is_stored()));
         prop_assert_eq!(Size::of(&lazy).map(|size| size.values), Size::of(&tree).map(|size| size.values));
         prop_assert_eq!(lazy, tree);

@@ -156,7 +156,7 @@ impl StoredForm {
 
     /// Decodes served bytes for a write that changes a part of them. A built-in object is parsed only as far as it is
     /// read.
-    pub(super) fn decode_lazily(&self, served: &[u8]) -> Result<Value, json::JsonError> {
+    pub(super) fn decode_lazily(&self, served: &Bytes) -> Result<Value, json::JsonError> {
         match self {
             _ if schema::raw::is_in(&self.layout().api_version, &self.layout().kind) => schema::raw::decode(served),
             Self::Json(form) | Self::Protobuf(form) if let Some(schema) = form.normalizer.built_in_type() => {

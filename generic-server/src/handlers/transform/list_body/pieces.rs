@@ -1,15 +1,13 @@
 //! Writes a list one piece at a time as the client reads it.
 
-use apimachinery::{codec::protobuf, meta::status::Status};
+use std::pin::pin;
+
+use apimachinery::{Str, codec::protobuf, meta::status::Status};
 use bytes::Bytes;
 use futures_util::stream;
 
 use super::{
-    super::{
-        decode,
-        messages::{NOTE_WHOLE, SOUND},
-    },
-    items::Source,
+    items::{Item, Source},
     layout::Layout,
     writer::Writer,
 };
@@ -51,7 +49,7 @@ impl Pieces {
                         size += protobuf::item_len(message);
                         continue;
                     }
-                    let held = object.json_len();
+                    let held = writer.weight(object.json_len());
                     let message = offload::sized(pace.user(), held, || writer.measure(object)).await??;
                     size += protobuf::item_len(message);
                     pace.step().await;
@@ -84,13 +82,27 @@ impl Pieces {
         }
         let mut piece = std::mem::take(&mut self.head);
         piece.reserve(PIECE + PIECE / 4);
+        if let Some(large) = self.fill(&mut piece, None, offload::INLINE).await? {
+            // Leaving the reactor can cost more than one item, so the rest of the piece follows it there.
+            let user = Str::from(self.pace.user());
+            offload::run(&user, pin!(self.fill(&mut piece, Some(large), usize::MAX))).await??;
+        }
+        Ok(Some(piece.into()))
+    }
+
+    /// Fills a piece, beginning with `first` if given. Returns early with an item that weighs more than `max`.
+    async fn fill(&mut self, piece: &mut Vec<u8>, mut first: Option<Item>, max: usize) -> Result<Option<Item>, Status> {
         while piece.len() < PIECE {
-            self.pace.step().await;
-            match self.source.next().await? {
-                Some(item) => {
-                    let (size, writer, first) = (item.size(), &self.writer, !self.begun);
-                    offload::sized(self.pace.user(), size, || writer.write(&item, first, &mut piece)).await??;
+            let next = match first.take() {
+                Some(item) => Some(item),
+                None => {
+                    self.pace.step().await;
+                    self.source.next().await?
                 }
+            };
+            match next {
+                Some(item) if self.writer.weight(item.size()) > max => return Ok(Some(item)),
+                Some(item) => self.writer.write(&item, !self.begun, piece)?,
                 None => {
                     piece.extend(self.tail.take().unwrap_or_default());
                     break;
@@ -98,7 +110,7 @@ impl Pieces {
             }
             self.begun = true;
         }
-        Ok(Some(piece.into()))
+        Ok(None)
     }
 
     /// Returns the first pieces, their size, and whether they are the whole list.
@@ -110,23 +122,6 @@ impl Pieces {
             made.push(piece);
         }
         Ok((made, size as u64, self.tail.is_none()))
-    }
-
-    /// Checks for objects that would truncate the rest: unparsable JSON whose metadata was readable.
-    pub(super) async fn check_rest(&mut self) -> Result<(), Status> {
-        let Source::Cached(objects) = &self.source else { return Ok(()) };
-        if !self.writer.parses() {
-            return Ok(());
-        }
-        for object in objects.as_slice() {
-            if object.note(NOTE_WHOLE) == 0 {
-                let size = object.json_len();
-                offload::sized(self.pace.user(), size, || decode(&object.json()).map(drop)).await??;
-                object.set_note(NOTE_WHOLE, SOUND);
-                self.pace.step().await;
-            }
-        }
-        Ok(())
     }
 
     /// Streams the rest, one piece at a time.

@@ -12,7 +12,7 @@ use registry::{Lister, VersionForm};
 use storage::cache::{FormId, Object};
 
 use super::{
-    super::{View, decode, unservable},
+    super::{View, decode, decode_lazily, unservable},
     items::Item,
 };
 use crate::negotiate::Form;
@@ -66,12 +66,11 @@ impl Writer {
         Ok(())
     }
 
-    /// Returns whether non-protobuf output requires parsing each object.
-    pub(super) fn parses(&self) -> bool {
-        let accepted = self.view.accepted;
-        let made = accepted.pretty || matches!(accepted.media, Media::Yaml | Media::Cbor);
-        let text = accepted.media != Media::Protobuf;
-        text && (made || self.view.version.is_some() || matches!(accepted.form, Form::Table { .. }))
+    /// Returns the size by which the work on an object of this size is offloaded.
+    pub(super) fn weight(&self, size: usize) -> usize {
+        let is_whole = matches!(self.view.accepted.form, Form::Whole | Form::Aggregated { .. });
+        // The other forms skip most of an object, and at worst parse it once.
+        if is_whole || !self.view.is_stored() || self.view.media() == Media::Yaml { size } else { size / 4 }
     }
 
     /// Returns an object's JSON in the requested version.
@@ -92,7 +91,7 @@ impl Writer {
     /// Builds an item's value for non-protobuf output.
     fn value(&self, json: &Bytes) -> Result<Value, Status> {
         match self.view.accepted.form {
-            Form::Table { .. } => Ok(self.view.table_row(&decode(json)?, self.now)),
+            Form::Table { .. } => Ok(self.view.table_row(&decode_lazily(json)?, self.now)),
             Form::MetadataList { beta } | Form::Metadata { beta } => decode(&self.view.metadata_document(json, beta)?),
             Form::Whole | Form::Aggregated { .. } => {
                 let mut value = decode(json)?;

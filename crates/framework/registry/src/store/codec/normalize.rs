@@ -143,7 +143,7 @@ impl Normalizer {
         let previous = previous()?;
         let spec = scan::field(&previous, &["spec"])?;
         let (mut object, ..) = self.decode(&protobuf::without_member(stored, "spec", spec)?).ok()?;
-        object.make_object().insert("spec", schema::decode_stored(of_spec, spec).ok()?);
+        object.make_object().insert("spec", schema::decode_stored(of_spec, &previous.slice_ref(spec)).ok()?);
         self.default(&mut object);
         Some(object)
     }
