@@ -21,6 +21,7 @@ use super::{
     format::{LOG, STATE, STATE_APPLIED, STATE_FLOOR, STATE_OLDEST, SUM, VALUES, encode_value},
     journal::SEGMENT,
     memtable::Entries,
+    placement::skipping,
     request::Request,
     snapshot::Freeze,
     trouble::Part,
@@ -56,27 +57,33 @@ pub(crate) struct Checkpoint {
 
 impl Checkpoint {
     /// Commits the checkpoint durably. Returns the bytes of records and values dropped. Idempotent.
-    pub(crate) fn store(&self, database: &Database) -> Result<u64, Error> {
+    ///
+    /// `skips` has the number of [holes](super::placement) to pass over for each of the first entries.
+    pub(crate) fn store(&self, database: &Database, skips: &[usize]) -> Result<u64, Error> {
         let mut write = database.begin_write().map_err(failed)?;
         // This avoids a full file scan when opening the store after a crash.
         write.set_quick_repair(true);
         write.set_durability(Durability::Immediate).map_err(failed)?;
         let mut freed = 0;
         {
+            // The values come first, since the other tables' pages could split the blocks that are planned for them.
+            let mut values = write.open_table(VALUES).map_err(failed)?;
+            for (n, (revision, entry)) in self.entries.iter().enumerate() {
+                if let Some((value, sum)) = &entry.value {
+                    let holes = skips.get(n).copied().unwrap_or(0);
+                    skipping(&write, holes, value.len(), || insert_value(&mut values, *revision, value, *sum))?;
+                }
+            }
             let mut state = write.open_table(STATE).map_err(failed)?;
             let numbers = [(STATE_APPLIED, self.upto), (STATE_OLDEST, self.oldest), (STATE_FLOOR, self.floor)];
             for (name, value) in numbers {
                 state.insert(name, value).map_err(|error| in_table("state", error))?;
             }
             let mut log = write.open_table(LOG).map_err(failed)?;
-            let mut values = write.open_table(VALUES).map_err(failed)?;
             let mut bytes = Vec::with_capacity(256);
             for (revision, entry) in &self.entries {
                 entry.record().encode(*revision, &mut bytes);
                 log.insert(revision, &*bytes).map_err(|error| in_table("log", error))?;
-                if let Some((value, sum)) = &entry.value {
-                    insert_value(&mut values, *revision, value, *sum)?;
-                }
             }
             for revision in &self.dropped {
                 if let Some(record) = log.remove(revision).map_err(|error| in_table("log", error))? {
@@ -102,7 +109,7 @@ impl Checkpoint {
         let added: u64 = self.entries.values().map(|entry| disk_space::footprint(&entry.record())).sum();
         let rewritten = self.dropped.len() as u64 * disk_space::DROP;
         let stored = match shared.engine().as_ref() {
-            Some(database) => sound(DATABASE, || self.store(database)),
+            Some(database) => sound(DATABASE, || self.store(database, &shared.plan_skips(database, &self.entries)?)),
             None => Err(shared.trouble()),
         };
         match stored {

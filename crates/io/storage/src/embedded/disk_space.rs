@@ -46,6 +46,12 @@ pub(crate) fn is_short(files: &dyn FileSystem, dir: &Path) -> bool {
     files.free(dir).is_ok_and(|free| free < SHORT)
 }
 
+/// Returns whether the file system itself lacks the space to checkpoint the journal and this many more bytes.
+pub(crate) fn is_exhausted(shared: &Shared, bytes: u64) -> bool {
+    let needed = shared.memtable().bytes() + bytes + COMMIT;
+    shared.folder.files.free(&shared.folder.dir).is_ok_and(|free| free < needed)
+}
+
 /// Returns the bytes that are left once the journal is checkpointed, with the reserve and the kept pages. If the file
 /// system does not tell, a write must find out.
 pub(crate) fn available(shared: &Shared) -> u64 {

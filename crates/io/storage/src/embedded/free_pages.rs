@@ -1,8 +1,9 @@
 //! Keeps room for the next commits inside the database's file, where no other program can take it.
 //!
 //! The file is sparse, and the engine knows nothing of that: it takes the start of the smallest free block that fits, and
-//! of equal blocks the first. On a disk that is short, those pages get their space ahead of time. The pages that a commit
-//! frees keep theirs, so deletions make the room for the next ones.
+//! of equal blocks the first. On a disk that is short, those pages get their space ahead of time, and so does a
+//! [spare block](super::placement) for each size of value. The pages that a commit frees keep theirs, so deletions make
+//! the room for the next ones.
 
 use std::{
     io,
@@ -16,8 +17,8 @@ use super::{
     pages::{Link, PAGE, Pages, REGION, Widths},
 };
 
-/// The free pages that keep their disk space, and that growth leaves for other writes, in bytes. Blocks that are too
-/// small for the largest value take up to 4 MiB of them.
+/// The free pages that keep their disk space, and that growth leaves for other writes, in bytes. The spare blocks take
+/// up to 4 MiB of them.
 pub(crate) const KEPT: u64 = 6 << 20;
 /// The free pages that are worth counting or trimming, in bytes.
 pub(crate) const WORTH_A_TRIM: u64 = RESERVE / 16;
@@ -88,19 +89,18 @@ impl FreePages {
 }
 
 impl Shared {
-    /// Counts the free pages that have disk space. On a disk that is short, first gives it to the `next` bytes that the
-    /// engine takes, as far as there is any. Nothing else may write to the database meanwhile.
-    pub(crate) fn count_free_pages(&self, next: u64) {
+    /// Counts the free pages that have disk space. On a disk that is short, first gives it to the `kept` bytes, as far as
+    /// there is any. Nothing else may write to the database meanwhile.
+    pub(crate) fn count_free_pages(&self, kept: u64) {
         let (files, dir, path) = (&*self.folder.files, &self.folder.dir, self.database_path());
         let count = || -> io::Result<u64> {
-            let pages = Pages::of(files.open(&path)?)?;
-            let Some(map) = PageMap::read(&pages)? else { return Ok(0) };
-            let backed = || files.used(&path).map(|used| used.saturating_sub(map.in_use()));
+            let Some(map) = self.page_map()? else { return Ok(0) };
+            let in_use = size(&map.used);
+            let backed = || files.used(&path).map(|used| used.saturating_sub(in_use));
             if disk_space::is_short(files, dir) {
-                let next = map.next(next.min(backed()?.saturating_add(files.free(dir)?.saturating_sub(SPARED))));
-                let end = next.iter().map(|block| block.end).max().unwrap_or(0);
+                let kept = kept.min(backed()?.saturating_add(files.free(dir)?.saturating_sub(SPARED)));
                 // Without these pages, commits draw on the reserve.
-                let _ = self.extend_database(pages.len, end).and_then(|()| files.allocate(&path, &next));
+                let _ = self.allocate(&self.pages_to_keep(map, kept));
             }
             backed()
         };
@@ -109,27 +109,48 @@ impl Shared {
         self.room.pages.loose.store(0, Relaxed);
     }
 
-    /// Extends the file in one step, since an allocation that fails may leave a length that the engine refuses.
-    fn extend_database(&self, len: u64, end: u64) -> io::Result<()> {
-        if end <= len {
-            return Ok(());
+    /// Returns the spare blocks, and the pages that the engine takes next for the rest of these bytes.
+    pub(super) fn pages_to_keep(&self, mut map: PageMap, bytes: u64) -> Vec<Range<u64>> {
+        let mut kept = if bytes > 0 { self.take_spares(&mut map) } else { Vec::new() };
+        kept.extend(map.next(bytes.saturating_sub(size(&kept))));
+        kept
+    }
+
+    /// Returns `None` if damage may hide some pages.
+    pub(super) fn page_map(&self) -> io::Result<Option<PageMap>> {
+        PageMap::read(&Pages::of(self.folder.files.open(&self.database_path())?)?)
+    }
+
+    /// Gives these ranges of the database's file disk space, in order.
+    pub(super) fn allocate(&self, ranges: &[Range<u64>]) -> io::Result<()> {
+        let (files, path) = (&self.folder.files, self.database_path());
+        let end = ranges.iter().map(|range| range.end).max().unwrap_or(0);
+        // An allocation that fails may leave a length that the engine refuses, so the file is extended in one step.
+        if files.len(&path)?.is_some_and(|len| len < end) {
+            files.open(&path)?.set_len(end)?;
         }
-        self.folder.files.open(&self.database_path())?.set_len(end)
+        files.allocate(&path, ranges)
     }
 }
 
 /// The parts of a database file that its current commit uses.
+#[derive(Clone)]
 pub(crate) struct PageMap {
     used: Vec<Range<u64>>,
     /// The end of the pages that the engine can take without growing the file.
-    end: u64,
+    pub(crate) end: u64,
+    /// The size of the largest block in use, in bytes.
+    pub(crate) largest: u64,
 }
 
 impl PageMap {
     /// Returns `None` if damage may hide some pages.
     pub(crate) fn read(pages: &Pages) -> io::Result<Option<PageMap>> {
         let end = HEADER.saturating_add(pages.header()?.capacity()).min(pages.len);
-        Ok(used_pages(pages)?.map(|used| PageMap { used, end }))
+        let Some(used) = used_pages(pages)? else { return Ok(None) };
+        let largest = used.iter().map(|page| page.end - page.start).fold(HEADER, u64::max);
+        // Joining adjacent pages makes each search cheaper.
+        Ok(Some(PageMap { used: between(between(used, pages.len), pages.len), end, largest }))
     }
 
     /// Returns the map of an engine that has this many bytes of the file.
@@ -137,38 +158,50 @@ impl PageMap {
         PageMap { end, ..self }
     }
 
-    /// Returns the free parts of the file, except for the bytes that the engine takes next.
-    pub(crate) fn free_after(mut self, bytes: u64) -> Vec<Range<u64>> {
-        self.used.extend(self.next(bytes));
-        between(self.used, self.end)
+    /// Marks a free block as used.
+    pub(crate) fn occupy(&mut self, block: Range<u64>) {
+        self.largest = self.largest.max(block.end - block.start);
+        self.used.push(block);
     }
 
-    fn in_use(&self) -> u64 {
-        self.used.iter().map(|page| page.end - page.start).sum()
+    /// Returns the free parts of the file, except for these.
+    pub(crate) fn free_except(self, kept: Vec<Range<u64>>) -> Vec<Range<u64>> {
+        between([kept, self.used].concat(), self.end)
+    }
+
+    /// Returns the free blocks of at least this size, in the order in which the engine takes them. They continue beyond
+    /// the file's end.
+    pub(crate) fn free_blocks(&self, smallest: u64) -> impl Iterator<Item = Range<u64>> + use<> {
+        // The engine doubles a file, or completes its last region.
+        let grow = move |end: &u64| {
+            let size = end - HEADER;
+            let grown = if size < REGION { size + size.max(2 * smallest) } else { (size + 1).next_multiple_of(REGION) };
+            Some(HEADER + grown)
+        };
+        let mut used = self.used.clone();
+        std::iter::successors(Some(self.end.max(2 * HEADER)), grow).flat_map(move |end| {
+            let free = between(used.clone(), end).into_iter().flat_map(blocks);
+            let mut free: Vec<_> = free.filter(|block| block.end - block.start >= smallest).collect();
+            free.sort_unstable_by_key(|block| (block.end - block.start, block.start));
+            used.extend(free.iter().cloned());
+            free
+        })
     }
 
     /// Returns the bytes that the engine takes next for small pages, in whole pages. They may lie beyond the file's end.
     fn next(&self, bytes: u64) -> Vec<Range<u64>> {
-        let (mut next, mut left) = (Vec::new(), bytes - bytes % PAGE as u64);
-        let (mut free, mut end) = (between(self.used.clone(), self.end), self.end.max(2 * HEADER));
-        while left > 0 {
-            let mut blocks: Vec<_> = free.into_iter().flat_map(blocks).collect();
-            blocks.sort_unstable_by_key(|block| (block.end - block.start, block.start));
-            for block in blocks {
-                let taken = left.min(block.end - block.start);
-                if taken == 0 {
-                    break;
-                }
-                next.push(block.start..block.start + taken);
-                left -= taken;
-            }
-            // The engine doubles a file, or completes its last region.
-            let size = end - HEADER;
-            let grown = HEADER + if size < REGION { 2 * size } else { (size + 1).next_multiple_of(REGION) };
-            (free, end) = (Vec::from_iter(std::iter::once(end..grown)), grown);
-        }
-        next
+        let mut left = bytes - bytes % PAGE as u64;
+        let take = |block: Range<u64>| {
+            let taken = left.min(block.end - block.start);
+            left -= taken;
+            (taken > 0).then_some(block.start..block.start + taken)
+        };
+        self.free_blocks(PAGE as u64).map_while(take).collect()
     }
+}
+
+fn size(ranges: &[Range<u64>]) -> u64 {
+    ranges.iter().map(|range| range.end - range.start).sum()
 }
 
 /// Splits free pages as the engine's buddy allocator does: each block's size is a power of two that divides its offset.

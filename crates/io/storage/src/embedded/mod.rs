@@ -32,6 +32,7 @@ mod memtable;
 mod multi_key;
 mod overlay;
 mod pages;
+mod placement;
 mod queue;
 mod read;
 mod read_only;

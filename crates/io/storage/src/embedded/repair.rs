@@ -262,7 +262,8 @@ fn write(dir: &Path, own: &Remains, kept: &BTreeMap<Revision, Kept<'_>>) -> Resu
     let (path, gap) = (dir.join(COPY), gaps::after(own.last.max(own.floor), SystemTime::now()));
     let database = create_database(&*folder.files, &path, cache)?;
     let commit = |entries| {
-        Checkpoint { entries, dropped: Vec::new(), upto: gap.end, oldest: gap.end, floor: gap.end }.store(&database)
+        Checkpoint { entries, dropped: Vec::new(), upto: gap.end, oldest: gap.end, floor: gap.end }
+            .store(&database, &[])
     };
     let (mut entries, mut bytes) = (Entries::new(), 0);
     for (revision, source) in kept {

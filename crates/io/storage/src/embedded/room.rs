@@ -110,7 +110,7 @@ impl Tally {
 }
 
 /// Visits the records that a write would leave, as far as their sizes go.
-fn each_record(write: &Write, mut visit: impl FnMut(&Record<'_>)) {
+pub(crate) fn each_record(write: &Write, mut visit: impl FnMut(&Record<'_>)) {
     let mut sized = |key: &str, len: Option<usize>, expires: bool| {
         let (delete, value_len) = (len.is_none(), len.unwrap_or(0) as u32);
         let lifetime = expires.then_some(Lifetime { written: 1, ttl: 1 });

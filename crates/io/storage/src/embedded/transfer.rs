@@ -79,7 +79,9 @@ impl Import {
             entries.insert(self.revision, entry);
         }
         let upto = self.revision;
-        Checkpoint { entries, dropped: Vec::new(), upto, oldest: upto, floor: upto }.store(&self.database).map(drop)
+        Checkpoint { entries, dropped: Vec::new(), upto, oldest: upto, floor: upto }
+            .store(&self.database, &[])
+            .map(drop)
     }
 
     /// Completes the store durably, and closes it.

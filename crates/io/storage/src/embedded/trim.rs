@@ -8,7 +8,7 @@ use std::io;
 use super::{Shared, free_pages::PageMap, pages::Pages};
 
 impl Shared {
-    /// Trims the database but for the bytes that the engine takes next, unless a snapshot is reading its file. Reads of
+    /// Trims the database but for the bytes that it keeps, unless a snapshot is reading its file. Reads of
     /// the store wait meanwhile, and nothing else may write to it. Returns whether it was tried.
     pub(crate) fn trim(&self, kept: u64) -> bool {
         if self.folder.unsynced_database().is_frozen() {
@@ -39,6 +39,8 @@ impl Shared {
         let len = pages.len;
         let Some(map) = PageMap::read(&pages)? else { return Ok(()) };
         // The engine takes the whole file when it opens it.
-        files.discard(&path, &map.resized(len).free_after(kept))
+        let map = map.resized(len);
+        let kept = self.pages_to_keep(map.clone(), kept);
+        files.discard(&path, &map.free_except(kept))
     }
 }

@@ -21,6 +21,7 @@ use storage::{
     conformance::Recorder,
     embedded::{Embedded, EmbeddedOptions},
     growth::Purpose,
+    limits::MAX_LOCAL_VALUE,
 };
 
 use crate::{
@@ -64,6 +65,22 @@ impl Disk {
     fn fill(&self) {
         let mut file = File::options().create(true).append(true).open(self.path("filler")).unwrap();
         while file.write_all(&[1; 4096]).is_ok() {}
+    }
+
+    /// Fills the disk, and writes to it without a pause until the result is dropped.
+    fn keep_full(&self) -> Arc<()> {
+        let mut log = File::create(self.path("log")).unwrap();
+        self.fill();
+        let is_running = Arc::new(());
+        let running = Arc::downgrade(&is_running);
+        std::thread::spawn(move || {
+            while running.strong_count() > 0 {
+                if log.write_all(&[1; 1 << 16]).is_err() {
+                    std::thread::yield_now();
+                }
+            }
+        });
+        is_running
     }
 }
 
@@ -124,6 +141,24 @@ impl Checked {
         let written = self.store.put(&key(number), value(number, size + added), Expect::Revision(revision), None).await;
         self.model.insert(number, (written?, size + added));
         Ok(())
+    }
+
+    /// Marks keys for deletion at once. They stay, as if they had finalizers.
+    async fn mark(&mut self, numbers: &[u64]) {
+        let mark = async |number: &u64| {
+            let (key, (revision, size)) = (key(*number), self.model[number]);
+            let mark = self.store.put(&key, value(*number, size + 80), Expect::Revision(revision), None);
+            (*number, (Purpose::Deletion.of(mark).await.unwrap(), size + 80))
+        };
+        let marked = join_all(numbers.iter().map(mark)).await;
+        self.model.extend(marked);
+    }
+
+    /// Takes the model from the store, after another process has written to it.
+    async fn reload(&mut self) {
+        for found in self.store.range(Range { prefix: "/k/".into(), ..Range::default() }).await.unwrap().items {
+            self.model.insert(found.key["/k/".len()..].parse().unwrap(), (found.mod_revision, found.value.len()));
+        }
     }
 
     /// Deletes keys at once, after marking each for deletion if `is_graceful`.
@@ -250,12 +285,10 @@ async fn ext4_can_be_emptied() {
     }
 }
 
-/// Empties a store beside a program that writes without a pause, and so takes whatever the store gives up. The kept
-/// pages are too small for the marks of larger values, which such a program can still make fail.
+/// Empties a store beside a program that writes without a pause, and so takes whatever the store gives up.
 async fn empty_beside_a_log(disk: &Disk, seed: u64) {
     let mut random = StdRng::seed_from_u64(seed);
-    let sizes = Vec::from_iter(SIZES.into_iter().filter(|size| *size < 100_000));
-    let size = sizes[seed as usize % sizes.len()];
+    let size = SIZES[seed as usize % SIZES.len()];
     println!("seed {seed}: {size}");
     let options = EmbeddedOptions { checkpoint_after: Duration::from_millis(20), ..EmbeddedOptions::default() };
     let mut checked = Checked::open(&disk.path("store"), options.clone());
@@ -263,17 +296,7 @@ async fn empty_beside_a_log(disk: &Disk, seed: u64) {
     while checked.model.len() * size.max(2000) < 8 << 20 {
         assert!(checked.create(&vec![size; writers]).await);
     }
-    let mut log = File::create(disk.path("log")).unwrap();
-    disk.fill();
-    let is_running = Arc::new(());
-    let running = Arc::downgrade(&is_running);
-    let rival = std::thread::spawn(move || {
-        while running.strong_count() > 0 {
-            if log.write_all(&[1; 1 << 16]).is_err() {
-                std::thread::yield_now();
-            }
-        }
-    });
+    let _log = disk.keep_full();
     let mut numbers: Vec<u64> = checked.model.keys().copied().collect();
     numbers.shuffle(&mut random);
     for third in numbers.chunks(numbers.len().div_ceil(3)) {
@@ -289,8 +312,6 @@ async fn empty_beside_a_log(disk: &Disk, seed: u64) {
         assert!(!checked.store.status().is_failing);
     }
     checked.store.close().await;
-    drop(is_running);
-    rival.join().unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -306,6 +327,67 @@ async fn a_full_disk_can_be_emptied_beside_a_log() {
 async fn ext4_can_be_emptied_beside_a_log() {
     for seed in seeds().skip(2).step_by(3) {
         empty_beside_a_log(&Disk::ext4(64 * MIB), seed).await;
+    }
+}
+
+/// The variable that names the store of [`child`].
+const STORE: &str = "FULL_STORE";
+
+/// Marks every object, and exits as if it were killed.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "runs only as the child of another test"]
+async fn child() {
+    let Some(dir) = std::env::var_os(STORE) else { return };
+    let mut checked = Checked::open(Path::new(&dir), EmbeddedOptions::default());
+    checked.reload().await;
+    checked.mark(&Vec::from_iter(checked.model.keys().copied())).await;
+    std::process::exit(0);
+}
+
+/// Rewrites all objects several times before it deletes any, so that no deletion has made room for that.
+async fn rewrite_beside_a_log(disk: &Disk, seed: u64) {
+    const LARGE: [&[usize]; 4] = [&[MAX_LOCAL_VALUE], &[530_000], &[66_000], &[1_100_000, 530_000, 140_000, 9000]];
+    let mut random = StdRng::seed_from_u64(seed);
+    let sizes = LARGE[seed as usize % LARGE.len()];
+    let is_filled_by_store = seed as usize / LARGE.len() % 2 == 1;
+    println!("seed {seed}: {sizes:?}, filled by the store: {is_filled_by_store}");
+    let dir = disk.path("store");
+    let mut checked = Checked::open(&dir, EmbeddedOptions::default());
+    while checked.create(&[sizes[random.random_range(0..sizes.len())]]).await {
+        if !is_filled_by_store && checked.model.values().map(|(_, size)| *size as u64).sum::<u64>() > 8 * MIB {
+            break;
+        }
+    }
+    let _log = disk.keep_full();
+    let mut numbers: Vec<u64> = checked.model.keys().copied().collect();
+    numbers.shuffle(&mut random);
+    for some in numbers.chunks(4) {
+        checked.mark(some).await;
+    }
+    checked.store.close().await;
+    run(Command::new(std::env::current_exe().unwrap()).args(["--ignored", "--exact", "full::child"]).env(STORE, &dir));
+    checked.store = Embedded::open(&dir, EmbeddedOptions::default()).unwrap();
+    assert!(!checked.store.status().is_failing);
+    checked.model.values_mut().for_each(|(_, size)| *size += 80);
+    let expected = checked.model.clone();
+    checked.reload().await;
+    assert!(expected.iter().all(|(number, (_, size))| checked.model[number].1 == *size));
+    checked.verify().await;
+    for some in numbers.chunks(4) {
+        checked.delete(some, true).await;
+    }
+    checked.store.close().await;
+    checked.store = Embedded::open(&dir, EmbeddedOptions::default()).unwrap();
+    checked.verify().await;
+    assert!(!checked.store.status().is_failing);
+    checked.store.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "mounts a file system; `make test-extended` runs it in a user namespace"]
+async fn a_full_disk_can_be_emptied_beside_a_log_after_rewrites() {
+    for seed in 0..8 {
+        rewrite_beside_a_log(&Disk::tmpfs(64 * MIB), seed).await;
     }
 }
 
@@ -339,7 +421,8 @@ async fn a_full_disk_right_after_a_write_keeps_the_store_readable() {
         let disk = Disk::tmpfs(40 * MIB);
         let options = EmbeddedOptions { checkpoint_after: Duration::from_secs(3600), ..EmbeddedOptions::default() };
         let mut checked = Checked::open(&disk.path("store"), options);
-        assert!(checked.create(&[40_000; 30]).await);
+        // These stay in the journal. On so small a disk, more than 1 MiB of blocks would start a checkpoint.
+        assert!(checked.create(&[40_000; 12]).await);
         if !has_reserve {
             // As if the disk had been ample until now, and the database had set no room aside.
             let mut dig = Command::new("fallocate");

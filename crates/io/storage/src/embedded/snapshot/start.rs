@@ -125,5 +125,5 @@ fn delete_expired(database: &Database, loaded: &mut Loaded, now: SystemTime) -> 
         return Ok(());
     }
     let (upto, oldest, floor) = (loaded.index.revision, loaded.state.oldest, loaded.state.floor);
-    Checkpoint { entries, dropped: Vec::new(), upto, oldest, floor }.store(database).map(drop)
+    Checkpoint { entries, dropped: Vec::new(), upto, oldest, floor }.store(database, &[]).map(drop)
 }

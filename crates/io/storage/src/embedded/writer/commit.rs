@@ -32,11 +32,22 @@ const BACKOFF: Duration = Duration::from_millis(100);
 impl Writer {
     /// Performs the writes and any other journal work that is due.
     pub(super) fn write(&mut self, mut writes: Vec<Write>) -> Result<(), Error> {
-        if let Err(error) = self.usable() {
-            answer_all(writes.into_iter().map(|write| write.answer), &error);
-            return Err(error);
+        loop {
+            if let Err(error) = self.usable() {
+                answer_all(writes.into_iter().map(|write| write.answer), &error);
+                return Err(error);
+            }
+            self.refuse_without_room(&mut writes);
+            let later = writes.split_off(self.find_blocks(&writes));
+            let outcome = self.write_batch(writes);
+            if later.is_empty() {
+                return outcome;
+            }
+            writes = later;
         }
-        self.refuse_without_room(&mut writes);
+    }
+
+    fn write_batch(&mut self, writes: Vec<Write>) -> Result<(), Error> {
         let now = self.shared.clock.now();
         let (mut batch, expired) = (Batch::default(), self.take_due(now));
         batch.decide(&self.shared.index(), now, &expired, writes);

@@ -15,8 +15,9 @@ use crate::{
         disk::sound,
         disk_space::{self, RESERVE},
         free_pages::{KEPT, WORTH_A_TRIM},
+        placement::block_size,
         repack::{CHUNK_BYTES, repack},
-        room::{Need, Shortage},
+        room::{Need, Shortage, each_record},
     },
     growth::Demand,
 };
@@ -26,6 +27,8 @@ use crate::{
 const WORTH_A_COMPACTION: u64 = RESERVE / 8;
 /// What reclaiming frees beyond the need, so that the next write does not start it again, in bytes.
 const MARGIN: u64 = RESERVE / 4;
+/// The pending writes that rely on the kept pages, without a search for their values' blocks, in bytes.
+const UNPLACED: u64 = 1 << 20;
 /// The free space below which another program may fill the disk before the next checkpoint, in bytes.
 const SMALL_DISK: u64 = 1 << 30;
 /// How long a batch waits for room for growth, and for other writes. The next one goes on from there.
@@ -105,6 +108,44 @@ impl Writer {
         }
     }
 
+    /// Returns how many of the writes go into the next batch. On a disk that is short, those are the ones whose large
+    /// values find [blocks](crate::embedded::placement), and at least one, which may draw on the reserve.
+    pub(super) fn find_blocks(&mut self, writes: &[Write]) -> usize {
+        let mut sizes = Vec::new();
+        for (n, write) in writes.iter().enumerate() {
+            each_record(write, |record| sizes.extend(block_size(record.value_len as usize).map(|size| (n, size))));
+        }
+        let Some(&(first, _)) = sizes.first() else { return writes.len() };
+        let total: u64 = sizes.iter().map(|(_, size)| size).sum();
+        // Another program may fill a short disk before the next checkpoint.
+        let is_at_risk = self.shared.memtable().bytes() + total > UNPLACED
+            && disk_space::is_short(&*self.shared.folder.files, &self.shared.folder.dir);
+        if !is_at_risk && !disk_space::is_exhausted(&self.shared, total) {
+            return writes.len();
+        }
+        let need = Need::of(&writes[first], &self.shared.index());
+        let deadline = Instant::now() + OTHER_WAIT;
+        let mut has_committed = false;
+        // A failure is reported through the store's health.
+        while self.checkpoint_all().is_ok() && Instant::now() < deadline {
+            let Some(mut placement) = self.shared.placement() else { break };
+            let unplaced = sizes.iter().find(|(_, size)| placement.take(*size).is_none());
+            let placed = unplaced.map_or(writes.len(), |(n, _)| *n);
+            if placed > first {
+                placement.replace_spares();
+                return placed;
+            }
+            // Any commit moves the pages that the engine's last close may have put into a spare block.
+            let is_worth_a_commit = !std::mem::replace(&mut has_committed, true)
+                || self.shared.index().has_garbage()
+                || self.may_shorten_history(need.demand) && self.compact_early(need);
+            if !is_worth_a_commit || !self.checkpoints.is_idle() || self.wait_for_checkpoint().is_err() {
+                return first + 1;
+            }
+        }
+        writes.len()
+    }
+
     /// Fails with [`Error::NoSpace`] if there is no room for a batch that bypasses the journal.
     pub(crate) fn admit_whole(&mut self, batch: &Batch) -> Result<(), Error> {
         let need = Need::of_batch(batch, &self.shared.index());
@@ -165,11 +206,10 @@ impl Writer {
         room.pages.known().saturating_sub(kept) >= WORTH_A_TRIM && self.shared.trim(kept)
     }
 
-    /// Renews the room in the database's file, if the disk is short and commits may have taken much of it.
+    /// Renews the room in the database's file, if the disk is short and commits may have used or moved it.
     pub(super) fn keep_free_pages(&self) {
         let Shared { folder, room, .. } = &*self.shared;
-        let is_low = room.pages.known() < KEPT * 3 / 4 && room.pages.loose() >= WORTH_A_TRIM;
-        if is_low && disk_space::is_short(&*folder.files, &folder.dir) {
+        if room.pages.loose() >= WORTH_A_TRIM && disk_space::is_short(&*folder.files, &folder.dir) {
             self.shared.count_free_pages(KEPT);
         }
     }
@@ -220,10 +260,14 @@ impl Writer {
         if shipped >= self.shared.index().oldest.max(1) { shipped } else { Revision::MAX }
     }
 
-    fn may_compact_early(&self, demand: Demand, shortage: Shortage, is_in_files: bool) -> bool {
+    /// Returns false if the owner of the store compacts it, or has asked for a history that no new object may displace.
+    fn may_shorten_history(&self, demand: Demand) -> bool {
         let options = &self.shared.options;
-        // The owner of the store compacts it, or has asked for a history that no new object may displace.
-        if options.compaction_interval.is_zero() || demand == Demand::Growth && !options.history.is_zero() {
+        !options.compaction_interval.is_zero() && (demand != Demand::Growth || options.history.is_zero())
+    }
+
+    fn may_compact_early(&self, demand: Demand, shortage: Shortage, is_in_files: bool) -> bool {
+        if !self.may_shorten_history(demand) {
             return false;
         }
         let index = self.shared.index();
