@@ -8,9 +8,9 @@ use std::{
 
 use annotate_snippets::{AnnotationKind, Group, Level, Origin, Renderer, Snippet};
 
-use super::{Report, coverage, headline, object_name, place, verdict_name, visible};
+use super::{Report, coverage, headline, object_name, place, sorted, verdict_name, visible};
 use crate::{
-    input::Located,
+    input::{Located, Locator},
     outcome::{Outcome, Severity, Verdict},
 };
 
@@ -21,18 +21,48 @@ const WIDTH: usize = 2000;
 const MAX_LISTED: usize = 4;
 
 /// Findings that say the same. There is at least one.
-type Alike<'a> = Vec<(&'a Outcome, Located<'a>)>;
+#[derive(Default)]
+struct Alike<'a> {
+    listed: Vec<(&'a Outcome, Located<'a>)>,
+    /// What tells the listed ones apart.
+    keys: HashSet<(Option<String>, String)>,
+    unlisted: usize,
+}
+
+impl<'a> Alike<'a> {
+    fn is_full(&self) -> bool {
+        self.listed.len() > MAX_LISTED && self.listed[0].1.finding.severity != Severity::Error
+    }
+
+    fn add(&mut self, outcome: &'a Outcome, located: Located<'a>) {
+        // Each place of a mistake needs an edit, but one schema or variable cures all that lack it.
+        let place = (located.finding.severity != Severity::Unchecked).then(|| at(&located));
+        if !self.is_full() && self.keys.insert((place, headline(&located))) {
+            self.listed.push((outcome, located));
+        } else {
+            self.unlisted += 1;
+        }
+    }
+}
 
 pub(super) fn write(report: &Report<'_>, out: &mut dyn Write) -> io::Result<()> {
     let renderer = if report.colored { Renderer::styled() } else { Renderer::plain() }.term_width(WIDTH);
     let is_repository = !report.reader.clusters.is_empty();
     let mut groups: BTreeMap<_, Alike<'_>> = BTreeMap::new();
-    for (outcome, findings) in report.documents() {
+    let mut locator = Locator::new(report.reader, report.outcomes);
+    for outcome in sorted(report.outcomes) {
+        // Locating parses the document again, which is not worth it for findings that are only counted.
+        let keys = || outcome.findings.iter().map(|it| (it.severity, it.rule, without_quotes(&it.message)));
+        if !outcome.findings.is_empty() && keys().all(|key| groups.get(&key).is_some_and(Alike::is_full)) {
+            keys().for_each(|key| groups.entry(key).or_default().unlisted += 1);
+            continue;
+        }
+        let findings = locator.locate(outcome);
         let is_unexplained = findings.is_empty() && outcome.verdict != Verdict::Valid;
         for located in findings {
             let finding = located.finding;
             if !report.verbose && (is_repository || finding.severity == Severity::Warning) {
-                groups.entry((finding.severity, finding.rule, gist(&located))).or_default().push((outcome, located));
+                groups.entry((finding.severity, finding.rule, gist(&located))).or_default().add(outcome, located);
             } else {
                 writeln!(out, "{}\n", render(report, &renderer, outcome, &located))?;
             }
@@ -43,7 +73,10 @@ pub(super) fn write(report: &Report<'_>, out: &mut dyn Write) -> io::Result<()> 
     }
     // A repository has much that cannot be checked, so its errors come last, where a terminal shows them.
     let mut groups: Vec<_> = groups.into_values().collect();
-    groups.sort_by_key(|group| (Reverse(group[0].1.finding.severity), group[0].0.origin, group[0].1.position));
+    groups.sort_by_key(|group| {
+        let (outcome, first) = &group.listed[0];
+        (Reverse(first.finding.severity), outcome.origin, first.position)
+    });
     for group in &groups {
         write_group(report, &renderer, group, out)?;
     }
@@ -55,29 +88,31 @@ fn gist(located: &Located<'_>) -> String {
     if located.finding.severity == Severity::Error {
         return headline(located);
     }
-    located.message.split('"').step_by(2).collect()
+    without_quotes(&located.message)
+}
+
+fn without_quotes(message: &str) -> String {
+    message.split('"').step_by(2).collect()
+}
+
+fn at(located: &Located<'_>) -> String {
+    visible(&place(&located.file, located.position))
 }
 
 fn write_group(report: &Report<'_>, renderer: &Renderer, group: &Alike<'_>, out: &mut dyn Write) -> io::Result<()> {
-    let (outcome, first) = &group[0];
+    let (outcome, first) = &group.listed[0];
     let (severity, title) = (first.finding.severity, headline(first));
-    let at = |located: &Located<'_>| visible(&place(&located.file, located.position));
     if severity == Severity::Unchecked {
         writeln!(out, "not checked[{}]: {}\n --> {}", first.finding.rule.name(), visible(&title), at(first))?;
     } else {
         writeln!(out, "{}", render(report, renderer, outcome, first))?;
     }
-    // Each place of a mistake needs an edit, but one schema or variable cures all that lack it.
-    let key = |located: &Located<'_>| ((severity != Severity::Unchecked).then(|| at(located)), headline(located));
-    let mut shown = HashSet::from([key(first)]);
-    for (outcome, located) in group {
-        if (severity == Severity::Error || shown.len() <= MAX_LISTED) && shown.insert(key(located)) {
-            let what = if headline(located) == title { object_name(&outcome.identity) } else { headline(located) };
-            writeln!(out, "  = also {}", format!("{}: {}", at(located), visible(&what)).trim_end_matches(": "))?;
-        }
+    for (outcome, located) in &group.listed[1..] {
+        let what = if headline(located) == title { object_name(&outcome.identity) } else { headline(located) };
+        writeln!(out, "  = also {}", format!("{}: {}", at(located), visible(&what)).trim_end_matches(": "))?;
     }
-    if group.len() > shown.len() {
-        writeln!(out, "  = and {} more, which --verbose shows", group.len() - shown.len())?;
+    if group.unlisted > 0 {
+        writeln!(out, "  = and {} more, which --verbose shows", group.unlisted)?;
     }
     writeln!(out)
 }
