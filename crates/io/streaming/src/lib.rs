@@ -6,7 +6,7 @@
 //! rate. The crate knows nothing of HTTP clients or pods: callers supply the connections.
 //!
 //! Memory use is bounded by constants, whatever the peer sends: messages and frames are forwarded in pieces of at most
-//! [`PIECE`] bytes, queues are short, and a slow receiver applies backpressure to the sender.
+//! a few times [`PIECE`] bytes, queues are short, and a slow receiver applies backpressure to the sender.
 //!
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]

@@ -1,6 +1,6 @@
 //! Per-direction bandwidth limiting.
 
-use std::{io, num::NonZeroU64, pin::pin, time::Duration};
+use std::{future::poll_fn, io, num::NonZeroU64, pin::pin, task::Poll, time::Duration};
 
 use tokio::{
     io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _},
@@ -14,6 +14,8 @@ pub type Rate = NonZeroU64;
 
 /// Number of intervals over which each second's bytes are spread.
 const PARTS: u64 = 10;
+/// The most bytes that are copied at once, which is what rustls takes in one write.
+const BURST: usize = 4 * PIECE;
 
 /// A bandwidth limiter for one direction. Unlimited if no rate is set.
 pub(crate) struct Throttle {
@@ -62,13 +64,10 @@ impl Throttle {
         R: AsyncRead + Unpin,
         W: AsyncWrite + Unpin,
     {
-        let mut buffer = vec![0; PIECE].into_boxed_slice();
+        let mut buffer = Vec::with_capacity(PIECE);
         loop {
-            let read = from.read(&mut buffer).await?;
-            if read == 0 {
-                return to.flush().await;
-            }
-            let mut rest = &buffer[..read];
+            let last_read = read_burst(from, &mut buffer).await;
+            let mut rest = &buffer[..];
             while !rest.is_empty() {
                 let (now, later) = rest.split_at(self.some_of(rest.len()).await);
                 to.write_all(now).await?;
@@ -76,8 +75,29 @@ impl Throttle {
                 rest = later;
             }
             to.flush().await?;
+            match last_read.transpose()? {
+                Some(0) => return Ok(()),
+                Some(_) => buffer.clear(),
+                // An idle stream holds only one piece.
+                None => buffer = Vec::with_capacity(PIECE),
+            }
         }
     }
+}
+
+/// Waits for bytes, and adds those that have arrived with them. TLS hands them over record by record, and each write is
+/// a system call. Returns the outcome of the last read, unless that would have waited.
+async fn read_burst(from: &mut (impl AsyncRead + Unpin), buffer: &mut Vec<u8>) -> Option<io::Result<usize>> {
+    let mut read = from.read_buf(buffer).await;
+    while matches!(read, Ok(1..)) && buffer.len() < BURST {
+        if buffer.len() == buffer.capacity() {
+            buffer.reserve_exact(BURST - buffer.len());
+        }
+        let polled = poll_fn(|cx| Poll::Ready(pin!(from.read_buf(buffer)).poll(cx))).await;
+        let Poll::Ready(next) = polled else { return None };
+        read = next;
+    }
+    Some(read)
 }
 
 /// Copies in both directions, each at the given rate. The end of one direction is passed on as a half-close, and the
