@@ -85,6 +85,7 @@ pub mod pipeline;
 #[doc(hidden)]
 pub mod proxy;
 mod recorded;
+mod relaying;
 pub mod request;
 pub mod resource;
 pub mod response;

@@ -109,6 +109,7 @@ impl Drop for Off {
 /// Moves an HTTP/2 request to a task of its own. It starts in its connection's task, where slow work would hold up the
 /// connection's other requests even with the reactor handed over. After one yield it may still be polled there.
 async fn leave_connection() {
+    crate::relaying::set(false);
     tokio::task::yield_now().await;
     tokio::task::yield_now().await;
 }

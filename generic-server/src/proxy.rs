@@ -13,6 +13,7 @@ use upgrade::{Answer, switch};
 
 use crate::{
     body::Body,
+    relaying,
     request::Request,
     response::{NO_CACHE, Response},
     transport::{LongTarget, Peer},
@@ -152,7 +153,11 @@ async fn relay(
     }
     let upgrade = headers.contains_key(header::UPGRADE);
     let body = request.body.take().map_or_else(Body::empty, Body::wrap);
-    let mut response = send(client, balancer, request.method.clone(), target, headers, body).await?;
+    relaying::set(true);
+    let response = send(client, balancer, request.method.clone(), target, headers, body).await;
+    // An HTTP/1.1 body arrives one chunk at a time. In the connection's task, each would be a write of its own.
+    relaying::set(response.as_ref().is_ok_and(|response| response.version() == Version::HTTP_2));
+    let mut response = response?;
     check_protocol(upgrade, response.status(), response.headers())?;
     if response.status() == StatusCode::SWITCHING_PROTOCOLS {
         let headers = std::mem::take(response.headers_mut());

@@ -45,7 +45,7 @@ use super::{
     refuse::{MAX_HEADER_BYTES, max_header_lines, refuse, too_many_headers},
     sending::Sending,
     tls::explain_invalid_server_name,
-    turn::Turns,
+    turn::{Turns, Waiting},
     usage::Hold,
 };
 use crate::{
@@ -393,13 +393,13 @@ where
     });
     let mut connection = pin!(http.serve_connection(TokioIo::new(frames), service));
     let mut held = pin!(held_by_streams(&lifecycle, &usage));
-    let mut told = None;
+    let (mut told, mut waiting) = (None, Waiting::default());
     let lingers = loop {
         tokio::select! {
             // A GOAWAY precedes the end of a watch, so that the client closes the connection with it.
             biased;
             () = async { tokio::select! { () = stop.cancelled() => {}, () = go_away.notified() => {} } }, if told.is_none() => {}
-            ended = turns.within(connection.as_mut(), &stream) => {
+            ended = turns.within(connection.as_mut(), &stream, &mut waiting) => {
                 ended.inspect_err(|_| stream.half_close())?;
                 // Differs: Go's clients never close an idle connection after a GOAWAY, and would delay every shutdown. An
                 // answer to the GOAWAY's ping shows that they have every response. Node may still be handing one to its
@@ -421,6 +421,7 @@ where
         told = Some(Instant::now());
         connection.as_mut().graceful_shutdown();
     };
+    drop(waiting);
     if lingers {
         tokio::select! {
             // Boxed, so that a connection needs no room for its buffer until then.

@@ -4,6 +4,9 @@
 //! spawned and responses that are ready together are sent together (`gather`). A request that yields is polled once
 //! more after the others of its turn, so that they share one write to the audit log. A request that has to wait gets its
 //! own task, and so does every request once a turn is used up: one client can use every core.
+//!
+//! A relay does too little to be worth a task, whose every wake-up may cross to another thread. It waits in the
+//! connection's task, until it finds a turn used up.
 
 use std::{
     future::poll_fn,
@@ -17,11 +20,14 @@ use std::{
     time::{Duration, Instant},
 };
 
+use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use hyper::rt::Executor;
+use outbound::Wakeups;
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::gather::Gather;
+use crate::relaying;
 
 /// The time budget for requests in one turn. The last request started may exceed it.
 const TURN: Duration = Duration::from_millis(1);
@@ -37,9 +43,41 @@ struct Turn {
     woken: Arc<Woken>,
     /// The requests that yielded in this turn.
     yielded: Mutex<Vec<Running>>,
+    /// The relays that began to wait in this turn.
+    new_relays: Mutex<Vec<Running>>,
 }
 
 type Running = Pin<Box<dyn Future<Output = ()> + Send>>;
+
+/// What waits in a connection's task. It is no part of [`Turns`], because the requests hold those.
+#[derive(Default)]
+pub(super) struct Waiting {
+    relays: FuturesUnordered<Relay>,
+    wakeups: Wakeups,
+}
+
+/// A request that is polled inline for as long as it is a relay, and the turns have time.
+struct Relay {
+    request: Option<Running>,
+    turns: Turns,
+}
+
+impl Future for Relay {
+    type Output = ();
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
+        let Some(request) = self.request.take() else { return Poll::Ready(()) };
+        match self.turns.poll_with(request, cx.waker(), true) {
+            Some((request, true)) => {
+                self.request = Some(request);
+                return Poll::Pending;
+            }
+            Some((request, false)) => drop(tokio::spawn(request)),
+            None => {}
+        }
+        Poll::Ready(())
+    }
+}
 
 /// The waker of inline polls. It only records the wake, because a pending request is always polled again.
 #[derive(Default)]
@@ -53,22 +91,40 @@ impl Wake for Woken {
 
 impl Turns {
     /// Drives the connection. Each poll is a turn, whose writes are sent when it ends.
-    pub(super) async fn within<C, S>(&self, mut connection: Pin<&mut C>, stream: &Gather<S>) -> C::Output
+    pub(super) async fn within<C, S>(
+        &self,
+        mut connection: Pin<&mut C>,
+        stream: &Gather<S>,
+        Waiting { relays, wakeups }: &mut Waiting,
+    ) -> C::Output
     where
         C: Future,
         S: AsyncRead + AsyncWrite + Unpin,
     {
-        poll_fn(|cx| {
-            self.0.spent.store(0, Relaxed);
+        let mut round = |cx: &mut Context<'_>, _| {
+            while let Poll::Ready(Some(())) = relays.poll_next_unpin(cx) {}
             let mut polled = connection.as_mut().poll(cx);
             // This ends when the turn is used up, at the latest: nothing runs inline after that.
             while self.resume() && polled.is_pending() {
                 polled = connection.as_mut().poll(cx);
             }
+            for request in std::mem::take(&mut *self.0.new_relays.lock()) {
+                relays.push(Relay { request: Some(request), turns: self.clone() });
+                cx.waker().wake_by_ref();
+            }
+            polled
+        };
+        let ended = poll_fn(|cx| {
+            self.0.spent.store(0, Relaxed);
+            let polled = wakeups.poll(cx, &mut round);
             stream.send(cx);
             polled
-        })
-        .await
+        });
+        let ended = ended.await;
+        for request in std::mem::take(relays).into_iter().filter_map(|relay| relay.request) {
+            tokio::spawn(request);
+        }
+        ended
     }
 
     /// Polls the requests that yielded, and returns whether there were any.
@@ -81,16 +137,27 @@ impl Turns {
         any
     }
 
-    /// Polls a request if the turn has time left, and returns it unless it has finished.
-    fn poll_inline(&self, mut request: Running) -> Option<Running> {
-        if self.is_over() {
-            return Some(request);
+    /// Polls a new request if the turn has time left, and returns it unless it has finished or become a relay.
+    fn poll_inline(&self, request: Running) -> Option<Running> {
+        let (request, is_relay) = self.poll_with(request, &Waker::from(self.0.woken.clone()), false)?;
+        if is_relay {
+            self.0.new_relays.lock().push(request);
+            return None;
         }
-        let (begun, waker) = (Instant::now(), Waker::from(self.0.woken.clone()));
+        Some(request)
+    }
+
+    /// Polls a request if the turn has time left. Unless it has finished, returns it, and whether it may wait here.
+    fn poll_with(&self, mut request: Running, waker: &Waker, is_relay: bool) -> Option<(Running, bool)> {
+        if self.is_over() {
+            return Some((request, false));
+        }
+        let begun = Instant::now();
+        relaying::set(is_relay);
         // A panic must not end the connection.
-        let polled = catch_unwind(AssertUnwindSafe(|| request.as_mut().poll(&mut Context::from_waker(&waker))));
+        let polled = catch_unwind(AssertUnwindSafe(|| request.as_mut().poll(&mut Context::from_waker(waker))));
         self.spend(begun.elapsed());
-        matches!(polled, Ok(Poll::Pending)).then_some(request)
+        matches!(polled, Ok(Poll::Pending)).then(|| (request, relaying::get()))
     }
 
     fn is_over(&self) -> bool {
@@ -169,11 +236,49 @@ mod tests {
                 }));
             }
         };
-        turns.within(pin!(connection), &Gather::new(tokio::io::empty())).await;
+        turns.within(pin!(connection), &Gather::new(tokio::io::empty()), &mut Waiting::default()).await;
         assert!(turns.0.yielded.lock().is_empty());
         let mut all = [finished.recv().await, finished.recv().await, finished.recv().await];
         all.sort_unstable();
         assert_eq!(all, [1, 2, 3].map(Some));
+    }
+
+    #[tokio::test]
+    async fn relays_wait_in_the_connection_until_they_leave_or_it_ends() {
+        let (tasks, mut seen) = tokio::sync::mpsc::unbounded_channel();
+        let (step, steps) = tokio::sync::watch::channel(());
+        let (end, ended) = oneshot::channel::<()>();
+        let connection = tokio::spawn(async move {
+            let turns = Turns::default();
+            let connection = async {
+                for leaves in [false, true] {
+                    let (tasks, mut steps, turn) = (tasks.clone(), steps.clone(), turns.0.clone());
+                    // A preemption may use up a turn at any time.
+                    turn.spent.store(0, Relaxed);
+                    turns.execute(async move {
+                        relaying::set(!leaves);
+                        while steps.changed().await.is_ok() {
+                            tasks.send((leaves, tokio::task::id())).expect("the test listens");
+                        }
+                    });
+                }
+                turns.0.spent.store(0, Relaxed);
+                drop(ended.await);
+            };
+            turns.within(pin!(connection), &Gather::new(tokio::io::empty()), &mut Waiting::default()).await;
+        });
+        let id = connection.id();
+        tokio::task::yield_now().await;
+        let mut inline = async || {
+            step.send_replace(());
+            let mut both = [seen.recv().await.expect("one"), seen.recv().await.expect("another")];
+            both.sort_by_key(|(leaves, _)| *leaves);
+            both.map(|(_, task)| task == id)
+        };
+        assert_eq!(inline().await, [true, false]);
+        drop(end);
+        connection.await.expect("no panic");
+        assert_eq!(inline().await, [false, false]);
     }
 
     #[tokio::test]
@@ -192,7 +297,11 @@ mod tests {
             Poll::Ready(count.load(Relaxed))
         });
         let stream = Gather::new(tokio::io::empty());
-        assert_eq!(turns.within(pin!(connection), &stream).await, 1, "the others are not done where they were read");
+        assert_eq!(
+            turns.within(pin!(connection), &stream, &mut Waiting::default()).await,
+            1,
+            "the others are not done where they were read"
+        );
         while count.load(Relaxed) < 3 {
             tokio::task::yield_now().await;
         }
@@ -200,6 +309,6 @@ mod tests {
             slow(&turns);
             Poll::Ready(count.load(Relaxed))
         });
-        assert_eq!(turns.within(pin!(next), &stream).await, 4, "the next turn has time again");
+        assert_eq!(turns.within(pin!(next), &stream, &mut Waiting::default()).await, 4, "the next turn has time again");
     }
 }

@@ -57,6 +57,7 @@ mod spares;
 mod tcp;
 mod tls;
 mod unanswered;
+mod wakeups;
 mod webhook;
 mod webhook_users;
 
@@ -82,5 +83,6 @@ pub use reloading::ReloadingClient;
 pub use service::{ServiceRef, Services};
 pub use tls::{ClientError, Identity, Trust};
 pub use unanswered::UnansweredGuard;
+pub use wakeups::Wakeups;
 pub use webhook::{Call, Webhook, WebhookHealth, WebhookTarget};
 pub use webhook_users::WebhookUsers;

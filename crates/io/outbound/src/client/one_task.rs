@@ -9,15 +9,14 @@ use std::{
         Arc,
         atomic::{AtomicBool, Ordering::SeqCst},
     },
-    task::{Context, Poll, Wake, Waker, ready},
+    task::{Context, Poll, ready},
 };
 
 use futures_util::{StreamExt as _, future::BoxFuture, stream::FuturesUnordered, task::AtomicWaker};
 use hyper::rt::Executor;
 use tokio::sync::mpsc;
 
-/// How often the futures are polled before other tasks get a turn.
-const ROUNDS: usize = 8;
+use crate::Wakeups;
 
 type Job = BoxFuture<'static, ()>;
 
@@ -55,45 +54,16 @@ impl Executor<Job> for OneTask {
     }
 }
 
-/// Polls again at once while the futures wake each other. tokio would hand a task that wakes itself to another thread.
 async fn run(mut poll_all: impl FnMut(&mut Context<'_>) -> Poll<()>, cork: Arc<Cork>) {
-    let wakeups = Arc::new(Wakeups::default());
-    let waker = Waker::from(wakeups.clone());
-    poll_fn(|cx| {
-        wakeups.task.take();
-        for round in 1..=ROUNDS {
-            wakeups.is_woken.store(false, SeqCst);
-            if poll_all(&mut Context::from_waker(&waker)).is_ready() {
-                return Poll::Ready(());
-            }
-            if round == ROUNDS || !wakeups.is_woken.load(SeqCst) {
-                cork.release();
-            }
-            if !wakeups.is_woken.load(SeqCst) {
-                break;
-            }
+    let wakeups = Wakeups::default();
+    let mut round = |cx: &mut Context<'_>, is_last: bool| {
+        let polled = poll_all(cx);
+        if is_last || !wakeups.is_woken() {
+            cork.release();
         }
-        wakeups.task.register(cx.waker());
-        if wakeups.is_woken.load(SeqCst) {
-            cx.waker().wake_by_ref();
-        }
-        Poll::Pending
-    })
-    .await;
-}
-
-/// Notes the wake-ups of the futures, and passes them on only while their task is not running.
-#[derive(Default)]
-struct Wakeups {
-    is_woken: AtomicBool,
-    task: AtomicWaker,
-}
-
-impl Wake for Wakeups {
-    fn wake(self: Arc<Self>) {
-        self.is_woken.store(true, SeqCst);
-        self.task.wake();
-    }
+        polled
+    };
+    poll_fn(|cx| wakeups.poll(cx, &mut round)).await;
 }
 
 /// Holds writes back from a new request until the task has nothing else to do, like `TCP_CORK`. h2 takes a body only
