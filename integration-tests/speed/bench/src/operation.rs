@@ -15,6 +15,7 @@ use crate::{
         custom, encode,
         pod::{Pod, Template},
     },
+    proxy::{self, backend::Backend},
     server::Target,
     watch,
 };
@@ -44,6 +45,12 @@ pub enum Operation {
     Binding,
     /// A controller lists all pods, and accepts gzip as client-go does by default.
     GzipList,
+    /// `kubectl get` reads all pods as a table.
+    Table,
+    /// A client reads the core group's OpenAPI v3 document, and accepts gzip.
+    OpenApi,
+    /// A client gets an object of an aggregated server.
+    Proxied,
 }
 
 /// What one unit of an operation cost: a request, or a pod of a list.
@@ -72,6 +79,9 @@ impl Operation {
         [List, GzipList, WatchList, Lease, NodeStatus, PodStatus, PodGet, Event, Apply, PodCreate, Binding]
     };
 
+    /// The reads of people and their tools, which only `bench run` measures.
+    pub(crate) const OF_TOOLS: [Operation; 3] = [Operation::Table, Operation::OpenApi, Operation::Proxied];
+
     /// Returns its name on the command line.
     pub fn name(self) -> &'static str {
         self.row().0
@@ -91,6 +101,9 @@ impl Operation {
             Operation::Apply => ("apply", "Custom resource apply with CEL"),
             Operation::PodCreate => ("pod-create", "Pod create"),
             Operation::Binding => ("binding", "Binding"),
+            Operation::Table => ("table", "Table of all pods"),
+            Operation::OpenApi => ("openapi", "OpenAPI v3 with gzip"),
+            Operation::Proxied => ("proxied", "Get from an aggregated server"),
         }
     }
 
@@ -109,7 +122,10 @@ impl Operation {
             | Operation::WatchList
             | Operation::PodGet
             | Operation::Event
-            | Operation::Apply => None,
+            | Operation::Apply
+            | Operation::Table
+            | Operation::OpenApi
+            | Operation::Proxied => None,
         }
     }
 
@@ -132,6 +148,7 @@ impl Operation {
                 load.run(limit.warm_up()).await?;
             }
             Operation::Apply => load.operator = Some(install_operator(cluster).await?),
+            Operation::Proxied => proxy::register(&cluster.admin, &Backend::start()?).await?,
             _ => {}
         }
         load.operation = self;
@@ -226,10 +243,16 @@ impl Prepared<'_> {
                 let pod = self.pending.lock().await.pop().context("no pod is left to bind")?;
                 cluster.bind(&pod).await
             }
+            Operation::Table => cluster.admin.call(&Request::get(PODS).accept(TABLE)).await.map(drop),
+            Operation::OpenApi => {
+                cluster.admin.call(&Request::get("/openapi/v3/api/v1").accept_json().accept_gzip()).await.map(drop)
+            }
+            Operation::Proxied => cluster.admin.call(&Request::get(proxy::backend::GET)).await.map(drop),
         }
     }
 }
 
+const TABLE: &str = "application/json;as=Table;v=v1;g=meta.k8s.io";
 pub(crate) const WIDGETS: &str = "/apis/example.com/v1/namespaces/operator/widgets";
 
 pub(crate) fn apply(widget: usize, tick: usize) -> Request {

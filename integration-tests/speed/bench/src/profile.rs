@@ -12,14 +12,15 @@ use crate::{cluster::Cluster, guards, operation::Operation, options::Options, pr
 const WITH_WEBHOOKS: [(&str, &str); 2] = [("pod-validated", "validating"), ("pod-mutated", "mutating")];
 
 pub(crate) async fn run(options: &Options) -> Result<()> {
+    let operations = || Operation::OF_TOOLS.into_iter().chain(Operation::ALL);
     for name in &options.operands {
-        let mut names = Operation::ALL.map(Operation::name).into_iter().chain(WITH_WEBHOOKS.map(|(name, _)| name));
+        let mut names = operations().map(Operation::name).chain(WITH_WEBHOOKS.map(|(name, _)| name));
         ensure!(names.any(|known| known == name), "unknown operation {name:?}; see --help");
     }
     let mut cluster = Cluster::with_variety(&options.target()?, options.nodes, options.pods, options.variety).await?;
     cluster.start_controller().await?;
     println!("{}", cluster.sizes().await?);
-    for operation in Operation::ALL.into_iter().filter(|operation| options.selects(operation.name())) {
+    for operation in operations().filter(|operation| options.selects(operation.name())) {
         measure(&cluster, operation.name(), operation, options).await.context(operation.name())?;
     }
     if let Some(last) = WITH_WEBHOOKS.iter().rposition(|(name, _)| options.selects(name)) {
