@@ -26,6 +26,10 @@ const MAX_SKIPPED_BYTES: u64 = 32 << 20;
 /// The size of the largest value's block, in bytes.
 const LARGEST: u64 = (MAX_LOCAL_VALUE as u64).next_power_of_two();
 
+/// The smallest block that is worth the commits which steering costs, in bytes. Smaller values find the kept pages, or
+/// take little from the reserve. They are steered only beside a large one, whose block they might split.
+pub(crate) const LARGE: u64 = 128 << 10;
+
 /// Returns the size of the block for a value of this length, unless it fits into a page.
 pub(crate) fn block_size(len: usize) -> Option<u64> {
     // The leaf's header, the value's end and its key.
@@ -114,7 +118,7 @@ impl Shared {
     /// Returns how many holes each of these entries skips in their commit. It ends before the first that finds no block.
     pub(crate) fn plan_skips(&self, database: &Database, entries: &Entries) -> Result<Vec<usize>, Error> {
         let sizes = || entries.values().map(|entry| block_size(entry.record().value_len as usize));
-        if sizes().all(|size| size.is_none()) || !disk_space::is_exhausted(self, 0) {
+        if sizes().flatten().all(|size| size < LARGE) || !disk_space::is_exhausted(self, 0) {
             return Ok(Vec::new());
         }
         // After a start, or beside a reader, the engine withholds what its last commit has freed until the next one.

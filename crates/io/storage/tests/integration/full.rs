@@ -393,6 +393,22 @@ async fn a_full_disk_can_be_emptied_beside_a_log_after_rewrites() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "mounts a file system; `make test-extended` runs it in a user namespace"]
+async fn a_full_disk_alone_shortens_history() {
+    let disk = Disk::tmpfs(200 * MIB);
+    let mut checked = Checked::open(&disk.path("store"), EmbeddedOptions::default());
+    assert!(checked.create(&[5000]).await);
+    let (number, (first, _)) = checked.model.iter().map(|(number, state)| (*number, *state)).next().unwrap();
+    for _ in 0..30 {
+        assert!(checked.create(&[5000, 600_000, 5000]).await);
+        checked.mark(&[number]).await;
+    }
+    let past = checked.store.range(Range { prefix: "/k/".into(), at: Some(first), ..Range::default() }).await;
+    assert_eq!(past.unwrap().items.len(), 1);
+    checked.store.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "mounts a file system; `make test-extended` runs it in a user namespace"]
 async fn a_full_disk_reuses_half_empty_pages() {
     // A page holds four of these, or two, and is not merged when it loses every other.
     for size in [950, 1900] {
@@ -421,8 +437,7 @@ async fn a_full_disk_right_after_a_write_keeps_the_store_readable() {
         let disk = Disk::tmpfs(40 * MIB);
         let options = EmbeddedOptions { checkpoint_after: Duration::from_secs(3600), ..EmbeddedOptions::default() };
         let mut checked = Checked::open(&disk.path("store"), options);
-        // These stay in the journal. On so small a disk, more than 1 MiB of blocks would start a checkpoint.
-        assert!(checked.create(&[40_000; 12]).await);
+        assert!(checked.create(&[40_000; 30]).await);
         if !has_reserve {
             // As if the disk had been ample until now, and the database had set no room aside.
             let mut dig = Command::new("fallocate");

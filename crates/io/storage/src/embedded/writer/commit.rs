@@ -32,13 +32,14 @@ const BACKOFF: Duration = Duration::from_millis(100);
 impl Writer {
     /// Performs the writes and any other journal work that is due.
     pub(super) fn write(&mut self, mut writes: Vec<Write>) -> Result<(), Error> {
+        let taken = Instant::now();
         loop {
             if let Err(error) = self.usable() {
                 answer_all(writes.into_iter().map(|write| write.answer), &error);
                 return Err(error);
             }
             self.refuse_without_room(&mut writes);
-            let later = writes.split_off(self.find_blocks(&writes));
+            let later = writes.split_off(self.find_blocks(&writes, taken));
             let outcome = self.write_batch(writes);
             if later.is_empty() {
                 return outcome;

@@ -15,7 +15,7 @@ use crate::{
         disk::sound,
         disk_space::{self, RESERVE},
         free_pages::{KEPT, WORTH_A_TRIM},
-        placement::block_size,
+        placement::{LARGE, block_size},
         repack::{CHUNK_BYTES, repack},
         room::{Need, Shortage, each_record},
     },
@@ -110,12 +110,14 @@ impl Writer {
 
     /// Returns how many of the writes go into the next batch. On a disk that is short, those are the ones whose large
     /// values find [blocks](crate::embedded::placement), and at least one, which may draw on the reserve.
-    pub(super) fn find_blocks(&mut self, writes: &[Write]) -> usize {
+    ///
+    /// All batches of the writes that were taken `since` share one wait.
+    pub(super) fn find_blocks(&mut self, writes: &[Write], since: Instant) -> usize {
         let mut sizes = Vec::new();
         for (n, write) in writes.iter().enumerate() {
             each_record(write, |record| sizes.extend(block_size(record.value_len as usize).map(|size| (n, size))));
         }
-        let Some(&(first, _)) = sizes.first() else { return writes.len() };
+        let Some(&(first, _)) = sizes.iter().find(|(_, size)| *size >= LARGE) else { return writes.len() };
         let total: u64 = sizes.iter().map(|(_, size)| size).sum();
         // Another program may fill a short disk before the next checkpoint.
         let is_at_risk = self.shared.memtable().bytes() + total > UNPLACED
@@ -124,16 +126,20 @@ impl Writer {
             return writes.len();
         }
         let need = Need::of(&writes[first], &self.shared.index());
-        let deadline = Instant::now() + OTHER_WAIT;
+        let deadline = since + OTHER_WAIT;
         let mut has_committed = false;
         // A failure is reported through the store's health.
         while self.checkpoint_all().is_ok() && Instant::now() < deadline {
             let Some(mut placement) = self.shared.placement() else { break };
-            let unplaced = sizes.iter().find(|(_, size)| placement.take(*size).is_none());
+            let unplaced = sizes.iter().find(|(_, size)| placement.take(*size).is_none() && *size >= LARGE);
             let placed = unplaced.map_or(writes.len(), |(n, _)| *n);
             if placed > first {
                 placement.replace_spares();
                 return placed;
+            }
+            // The checkpoint will find space, so no history is given up for it.
+            if !disk_space::is_exhausted(&self.shared, total) {
+                break;
             }
             // Any commit moves the pages that the engine's last close may have put into a spare block.
             let is_worth_a_commit = !std::mem::replace(&mut has_committed, true)
