@@ -8,14 +8,14 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use apimachinery::{Value, value::Size};
 
 use super::{
-    Input, InputError, MAX_BYTES, Reader, outline,
+    Entry, Input, InputError, MAX_BYTES, Reader, outline, parallel,
     parse::{self, Object},
     walk::{Candidate, Kind},
 };
 use crate::{document::Document, threads};
 
-/// The memory of the values that are kept from the start, which holds about 15 MiB of usual manifests.
-pub(super) const KEPT_BYTES: usize = 64 << 20;
+/// The memory of the values that are kept from the start, which holds about 8 MiB of usual manifests.
+pub(super) const KEPT_BYTES: usize = 32 << 20;
 /// The memory of one value in a tree, beside its text.
 const VALUE_BYTES: usize = 64;
 /// The length from which a document's items are counted before they are built.
@@ -44,7 +44,9 @@ impl Reader {
         let by_place = input.documents.chunk_by_mut(|a, b| place(a) == place(b));
         let shed = by_place.filter(|items| items.iter().any(|item| entry(item).is_shed)).collect();
         threads::map(shed, |items: &mut [Document]| {
-            let mut values = parse::values(&self.files[entry(&items[0]).file], &entry(&items[0]).range);
+            let Entry { file, range, .. } = entry(&items[0]);
+            let _turn = parallel::turn(range.len());
+            let mut values = parse::values(&self.files[*file], range);
             for item in items {
                 item.value = values.remove(&entry(item).item).expect("the same text has the same items");
             }

@@ -5,7 +5,7 @@ use std::{
     sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
 };
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::{
     InputError, MAX_BYTES, counted,
@@ -19,7 +19,13 @@ use crate::threads;
 /// The text that a thread takes at once. A smaller file is not worth another thread.
 const SHARE: usize = 32 << 10;
 /// Larger documents are parsed one at a time, since their values can take fifty times as much.
-const LARGE: usize = 1 << 20;
+const LARGE: usize = 256 << 10;
+
+/// Waits until a document of this length may be parsed.
+pub(super) fn turn(len: usize) -> Option<MutexGuard<'static, ()>> {
+    static PARSING_LARGE: Mutex<()> = Mutex::new(());
+    (len > LARGE).then(|| PARSING_LARGE.lock())
+}
 
 /// A file that is being parsed. The totals include the files before it.
 pub(super) struct Parsing<'a> {
@@ -42,11 +48,11 @@ impl Parsing<'_> {
             let count = pieces.partition_point(|piece| piece.range.start < first.range.start + SHARE);
             shares.extend(pieces.split_off(..count));
         }
-        let (large, has_failed) = (Mutex::new(()), AtomicBool::new(false));
+        let has_failed = AtomicBool::new(false);
         let parse = |share: &[Piece]| {
             let mut objects = Vec::new();
             for piece in share.iter().take_while(|_| !has_failed.load(Relaxed)) {
-                let _alone = (piece.range.len() > LARGE).then(|| large.lock());
+                let _turn = turn(piece.range.len());
                 objects.extend(self.document(piece).inspect_err(|_| has_failed.store(true, Relaxed))?);
             }
             Ok(objects)
