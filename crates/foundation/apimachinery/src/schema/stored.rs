@@ -7,7 +7,7 @@ use std::{ptr, sync::Arc};
 
 use bytes::Bytes;
 
-use super::{Schema, Shape, raw};
+use super::{Schema, Shape};
 use crate::{
     Map, Str, Value,
     json::{
@@ -31,28 +31,30 @@ const MAX_LEN: usize = 1 << 20;
 /// # Panics
 /// Reading a part panics if its text is not JSON.
 pub fn decode_stored(schema: &'static Schema, bytes: &Bytes) -> Result<Value, JsonError> {
-    let lazy = if bytes.len() <= MAX_LEN { root(bytes, Some(schema.resolve())) } else { None };
-    lazy.map_or_else(|| json::decode(bytes), Ok)
+    let read = || read_members(bytes, Some(schema.resolve()), Until::End);
+    match (bytes.len() <= MAX_LEN && bytes.starts_with(b"{")).then(read).flatten() {
+        Some((members, _)) => Ok(Value::Object(members)),
+        None => json::decode(bytes),
+    }
 }
 
-/// Like [`decode_stored`], for an object of any type and size that is only read. The result equals [`raw::decode`]'s.
-///
-/// # Panics
-/// Reading a part panics if its text is not JSON.
-pub fn decode_served(bytes: &Bytes) -> Result<Value, JsonError> {
-    let Some(mut object) = root(bytes, None) else { return raw::decode(bytes) };
-    raw::keep_text(&mut object, bytes);
-    Ok(object)
+/// How far a text is read.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Until {
+    Metadata,
+    End,
 }
 
-fn root(bytes: &Bytes, schema: Option<&'static Schema>) -> Option<Value> {
-    let mut object = Map::from_sorted(Part::new(&Arc::new(Document::index(bytes)?), 0, schema).parse());
-    if let Some(Value::Object(metadata)) = object.get_mut("metadata")
+/// Reads the members of a document that follow the first byte, which is a brace or a comma. Also returns where they end.
+pub(super) fn read_members(text: &Bytes, schema: Option<&'static Schema>, until: Until) -> Option<(Map, usize)> {
+    let root = Part::new(&Arc::new(Document::index(text, until)?), 0, schema);
+    let mut members = Map::from_sorted(root.parse());
+    if let Some(Value::Object(metadata)) = members.get_mut("metadata")
         && let Some(source) = metadata.source()
     {
         *metadata = Map::from_sorted(source.parse());
     }
-    Some(Value::Object(object))
+    Some((members, root.extent().end as usize))
 }
 
 /// Returns whether a value is an unmodified part of a stored object, where it had this resolved schema. A patch may have
@@ -94,17 +96,20 @@ struct Open {
 
 impl Document {
     /// Finds the objects. Returns `None` unless the text is one compact object of moderate depth.
-    fn index(text: &Bytes) -> Option<Document> {
+    fn index(text: &Bytes, until: Until) -> Option<Document> {
         let bytes = &text[..];
-        if u32::try_from(bytes.len()).is_err() || !bytes.starts_with(b"{\"") {
+        if u32::try_from(bytes.len()).is_err() || !matches!(bytes, [b'{' | b',', b'"', ..]) {
             return None;
         }
         let mut objects: Vec<Extent> = Vec::with_capacity((bytes.len() / 40).min(2048));
         let mut open = [Open::default(); MAX_DEFERRED_DEPTH - 1]; // and one level of empty containers
         let (mut depth, mut here, mut all, mut carry) = (0usize, 0, 0, 0);
-        for (offset, Structure { opens, closes, mut commas, is_compact }) in structure(bytes) {
+        for (offset, Structure { mut opens, closes, mut commas, is_compact }) in structure(bytes) {
             if !is_compact {
                 return None;
+            }
+            if offset == 0 {
+                (opens, commas) = (opens | 1, commas & !1);
             }
             let next_closes = u64::from(matches!(bytes.get(offset + 64), Some(b'}' | b']')));
             let empty = opens & (closes >> 1 | next_closes << 63);
@@ -115,7 +120,7 @@ impl Document {
                 while commas & before != 0 {
                     (commas, here, all) = (commas & (commas - 1), here + 1, all + 1);
                 }
-                let (is_opening, is_object) = (opens & stops & before != 0, matches!(bytes[pos], b'{' | b'}'));
+                let (is_opening, is_object) = (opens & stops & before != 0, !matches!(bytes[pos], b'[' | b']'));
                 stops &= !before;
                 if is_opening {
                     *open.get_mut(depth)? = Open { object: is_object.then_some(objects.len() as u32), siblings: here };
@@ -139,6 +144,13 @@ impl Document {
                     return (pos + 1 == bytes.len()).then(|| Document { text: text.clone(), objects });
                 }
                 here = siblings;
+                if depth == 1
+                    && until == Until::Metadata
+                    && object.is_some_and(|it| bytes[..objects[it as usize].start as usize].ends_with(b"\"metadata\":"))
+                {
+                    objects[0] = Extent { end: pos as u32 + 1, members: here, ..objects[0] };
+                    return Some(Document { text: text.clone(), objects });
+                }
             }
             (here, all) = (here + commas.count_ones(), all + commas.count_ones());
         }
@@ -309,7 +321,7 @@ impl<'a> Cursor<'a> {
     }
 }
 
-const TRUSTED: &str = "the encoder writes JSON";
+pub(super) const TRUSTED: &str = "the encoder writes JSON";
 
 #[cold]
 fn scalar(text: &str) -> Value {

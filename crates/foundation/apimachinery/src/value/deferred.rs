@@ -28,6 +28,11 @@ pub(crate) trait Source: Send + Sync {
     /// Returns the address of the schema that the object was normalized by; 0 if it is untyped.
     fn schema(&self) -> usize;
 
+    /// Returns a member if that takes no parsing of the others.
+    fn peek(&self, _name: &str) -> Option<&Value> {
+        None
+    }
+
     /// Parses the members, sorted by name. Objects among them may be deferred in turn.
     fn parse(&self) -> Vec<(Str, Value)>;
 }
@@ -47,7 +52,10 @@ impl<S: Source> Deferred<S> {
 impl Deferred {
     #[inline(never)]
     pub(super) fn get(&self, name: &str) -> Option<&Value> {
-        self.members.get().unwrap_or_else(|| self.members()).get(name)
+        match self.members.get() {
+            Some(members) => members.get(name),
+            None => self.source.peek(name).or_else(|| self.members().get(name)),
+        }
     }
 
     #[inline(never)] // keeps the many inlined reads of ordinary maps small

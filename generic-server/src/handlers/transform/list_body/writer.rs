@@ -68,9 +68,15 @@ impl Writer {
 
     /// Returns the size by which the work on an object of this size is offloaded.
     pub(super) fn weight(&self, size: usize) -> usize {
-        let is_whole = matches!(self.view.accepted.form, Form::Whole | Form::Aggregated { .. });
-        // The other forms skip most of an object, and at worst parse it once.
-        if is_whole || !self.view.is_stored() || self.view.media() == Media::Yaml { size } else { size / 4 }
+        let accepted = self.view.accepted;
+        let is_copied =
+            self.view.is_stored() && !accepted.pretty && matches!(accepted.media, Media::Json | Media::Protobuf);
+        // These forms skip most of an object, but each column of a table may search it.
+        match accepted.form {
+            Form::Metadata { .. } | Form::MetadataList { .. } if is_copied => size / 2,
+            Form::Table { .. } if is_copied => size * self.view.printer.columns().len().clamp(4, 8) / 8,
+            _ => size,
+        }
     }
 
     /// Returns an object's JSON in the requested version.
