@@ -318,6 +318,6 @@ fn containers_are_skipped_at_any_offset() {
         let text = json::encode(&object! { "a" => value.clone(), "b" => "]}" });
         assert_eq!(scan::field(&text, &["a"]), Some(&json::encode(&value)[..]), "{}", text.escape_ascii());
     }
-    assert_eq!(scan::field(b"{\"a\":[\"\n\"]}", &["a"]), None);
+    assert_eq!(scan::field(format!("{{\"a\":[\"{}]}}", "x".repeat(200)).as_bytes(), &["a"]), None);
     assert_eq!(scan::field(b"{\"a\":[\n],\"b\":\"\n\"}", &["a"]), Some(&b"[\n]"[..]));
 }
