@@ -59,7 +59,11 @@ impl Client {
         stream.set_nodelay(true).expect("a TCP socket");
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_file(authority).expect("a certificate")).expect("a CA");
-        let config = ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
+        let config = ClientConfig::builder_with_provider(rustls::crypto::aws_lc_rs::default_provider().into())
+            .with_safe_default_protocol_versions()
+            .expect("the default versions")
+            .with_root_certificates(roots)
+            .with_no_client_auth();
         let tls = ClientConnection::new(Arc::new(config), "localhost".try_into().expect("a name")).expect("a client");
         Client(BufReader::new(StreamOwned::new(tls, stream)))
     }

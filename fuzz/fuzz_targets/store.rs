@@ -24,11 +24,12 @@ mod disk_space {
     }
 }
 
+use std::io::{self, Read as _};
+
 use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
 use pages::{PAGE, Page, Pages, Widths, u64_at};
-use redb::{StorageBackend as _, backends::InMemoryBackend};
-use storage::{Error, Revision};
+use storage::{Error, Revision, embedded::OpenFile};
 use twox_hash::XxHash3_128;
 
 fuzz_target!(|bytes: &[u8]| match bytes {
@@ -89,11 +90,35 @@ fn sealed_pages(starts: &[u8]) -> Vec<u8> {
     file
 }
 
+/// A file that is only read.
+#[derive(Debug)]
+struct InMemory(Vec<u8>);
+
+impl OpenFile for InMemory {
+    fn len(&self) -> io::Result<u64> {
+        Ok(self.0.len() as u64)
+    }
+
+    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+        self.0.get(offset as usize..).unwrap_or_default().read_exact(out)
+    }
+
+    fn set_len(&self, _: u64) -> io::Result<()> {
+        Err(io::ErrorKind::ReadOnlyFilesystem.into())
+    }
+
+    fn sync_data(&self) -> io::Result<()> {
+        Ok(())
+    }
+
+    fn write(&self, _: u64, _: &[u8]) -> io::Result<()> {
+        Err(io::ErrorKind::ReadOnlyFilesystem.into())
+    }
+}
+
 /// Returns the records of the log by revision, or `None` if a page on the way to them is damaged.
 fn log_of(bytes: &[u8]) -> Option<Vec<(u64, Vec<u8>)>> {
-    let file = InMemoryBackend::new();
-    file.set_len(bytes.len() as u64).and_then(|()| file.write(0, bytes)).expect("memory");
-    let pages = Pages::of(Box::new(file)).expect("memory");
+    let pages = Pages::of(Box::new(InMemory(bytes.to_vec()))).expect("memory");
     let [catalog, _] = pages.header().expect("a read within the file").catalogs()?;
     let tree = *pages.tables(catalog).expect("reads within the file")?.get("log")?;
     let (mut log, mut is_intact) = (Vec::new(), true);

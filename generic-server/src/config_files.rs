@@ -64,7 +64,7 @@ impl KnownResources {
         let may_be_custom = !is_built_in && group.contains('.');
         let meant = match resource {
             "*" if is_built_in || may_be_custom => return None,
-            "*" => Some(("", "*.")).filter(|_| ["v1", "core"].contains(&group)),
+            "*" => ["v1", "core"].contains(&group).then_some(("", "*.")),
             _ if may_be_custom => {
                 let groups = known().filter(|(_, known)| *known == resource).map(|(group, _)| group);
                 Some((nearest(group, groups.filter(|group| group.contains('.')))?, resource))

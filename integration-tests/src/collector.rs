@@ -1,7 +1,6 @@
 //! An OpenTelemetry collector that stores the spans it receives.
 
 use std::{
-    convert::Infallible,
     io::Read as _,
     path::PathBuf,
     sync::{Arc, Condvar, Mutex},
@@ -165,10 +164,10 @@ async fn serve(stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static, kep
     let _ = http2::Builder::new(TokioExecutor::new()).serve_connection(TokioIo::new(stream), service).await;
 }
 
-type Answer = Response<StreamBody<stream::Iter<std::array::IntoIter<Result<Frame<Bytes>, Infallible>, 2>>>>;
+type Answer = Response<StreamBody<stream::Iter<std::array::IntoIter<Result<Frame<Bytes>, !>, 2>>>>;
 
 /// Handles one gRPC call: reads a message and responds with an empty one, which as in grpc-go has the same encoding.
-async fn take(request: Request<Incoming>, kept: Kept) -> Result<Answer, Infallible> {
+async fn take(request: Request<Incoming>, kept: Kept) -> Result<Answer, !> {
     assert_eq!(request.uri().path(), EXPORT);
     let (head, body) = request.into_parts();
     let encoding = head.headers.get("grpc-encoding").cloned();

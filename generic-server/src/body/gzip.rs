@@ -6,15 +6,15 @@ use std::{
 };
 
 use bytes::Bytes;
-use flate2::{Compression, write::GzEncoder};
+use sirocco::{
+    Format,
+    deflate::{Level, Writer},
+};
 
 use super::{BodyError, Joined};
 
 /// Upstream's compression level, the fastest.
-///
-/// The backend is miniz_oxide. zlib-rs 0.6 is 2.7 times as fast on pods at this level, but leaves 99 % of a Helm Secret
-/// instead of 75 %. Its level 2 shrinks those as well, and takes twice as long for them.
-const LEVEL: Compression = Compression::new(1);
+const LEVEL: Level = Level::FASTEST;
 /// The bytes compressed before yielding to other tasks, a fraction of a millisecond's work.
 const TURN: usize = 128 * 1024;
 /// The number of compressed bytes that triggers a frame.
@@ -24,14 +24,14 @@ const FRAME: usize = 16 * 1024;
 pub(super) struct Gzip {
     source: Joined,
     /// `None` once the trailer is written.
-    encoder: Option<GzEncoder<Vec<u8>>>,
+    encoder: Option<Writer<Vec<u8>>>,
     /// Bytes pulled from the source but not yet compressed.
     rest: Bytes,
 }
 
 impl Gzip {
     pub(super) fn new(source: Joined) -> Self {
-        Self { source, encoder: Some(GzEncoder::new(Vec::new(), LEVEL)), rest: Bytes::new() }
+        Self { source, encoder: Some(Writer::new(Format::Gzip, LEVEL, Vec::new())), rest: Bytes::new() }
     }
 
     pub(super) fn is_done(&self) -> bool {

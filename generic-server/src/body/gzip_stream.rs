@@ -4,9 +4,10 @@
 //! Differs: upstream sends a gzip member for each flush. This is one member, since some clients stop after the first.
 
 use bytes::Bytes;
-use flate2::{Compression, Crc};
+use flate2::Crc;
 use futures_util::{StreamExt as _, stream};
 use http_body_util::BodyExt as _;
+use sirocco::deflate::Level;
 
 use super::{
     Body, BodyError,
@@ -37,7 +38,7 @@ impl Body {
                 None => {
                     // A long list would otherwise keep the thread.
                     tokio::task::yield_now().await;
-                    Packed::of(&text, Compression::fast()).blocks
+                    Packed::of(&text, Level::FASTEST).blocks
                 }
             };
             Ok(Some((blocks, Some((source, rest, crc)))))

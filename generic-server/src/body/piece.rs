@@ -3,14 +3,22 @@
 
 use std::{
     fmt,
+    io::Write as _,
     sync::{Arc, OnceLock},
 };
 
 use bytes::Bytes;
-use flate2::{Compress, Compression, Crc, Decompress, FlushCompress, FlushDecompress};
+use flate2::Crc;
+use sirocco::{
+    Format,
+    deflate::{Level, Writer},
+    inflate::Decoder,
+};
 
 /// The size at which content is split into pieces, which are decompressed one at a time.
 pub(super) const LIMIT: usize = 64 * 1024;
+/// The level of the pieces that are kept compressed, where memory counts for more than time.
+const KEPT: Level = Level::new(8);
 /// Setting up a compressor costs more than sending so few bytes.
 const TINY: u16 = 512;
 /// The empty final block that ends a deflate stream.
@@ -52,7 +60,7 @@ impl Piece {
 
     /// Creates a piece that is stored compressed.
     fn packed(text: &[u8]) -> Arc<Piece> {
-        let packed = Packed::of(text, Compression::default());
+        let packed = Packed::of(text, KEPT);
         Arc::new(Piece { length: text.len(), text: None, packed: packed.into(), builder: None })
     }
 
@@ -87,41 +95,31 @@ impl Piece {
     }
 
     fn as_packed(&self) -> &Packed {
-        self.packed.get_or_init(|| Packed::of(&self.text(), Compression::fast()))
+        self.packed.get_or_init(|| Packed::of(&self.text(), Level::FASTEST))
     }
 }
 
 impl Packed {
-    pub(super) fn of(text: &[u8], level: Compression) -> Packed {
+    pub(super) fn of(text: &[u8], level: Level) -> Packed {
         let blocks = stored_block(text, TINY).unwrap_or_else(|| Packed::deflate(text, level));
         let mut crc = Crc::new();
         crc.update(text);
         Packed { blocks: blocks.into(), crc }
     }
 
-    fn deflate(text: &[u8], level: Compression) -> Vec<u8> {
-        let mut compress = Compress::new(level, false);
-        let mut blocks = Vec::with_capacity(text.len() / 6 + 64);
-        loop {
-            let done = usize::try_from(compress.total_in()).unwrap_or(usize::MAX);
-            let rest = text.get(done..).unwrap_or_default();
-            // The output is complete once a flush leaves spare capacity.
-            if compress.compress_vec(rest, &mut blocks, FlushCompress::Sync).is_err() {
-                break;
-            }
-            if compress.total_in() == text.len() as u64 && blocks.len() < blocks.capacity() {
-                break;
-            }
-            blocks.reserve(blocks.capacity().max(64));
-        }
+    fn deflate(text: &[u8], level: Level) -> Vec<u8> {
+        let mut writer = Writer::new(Format::Deflate, level, Vec::new());
+        writer.write_all(text).and_then(|()| writer.flush()).expect("a Vec takes all writes");
+        let mut blocks = std::mem::take(writer.get_mut());
         blocks.shrink_to_fit();
         blocks
     }
 
     fn text(&self, length: usize) -> Bytes {
-        let mut out = Vec::with_capacity(length);
-        let done = Decompress::new(false).decompress_vec(&self.blocks, &mut out, FlushDecompress::Sync);
-        debug_assert!(done.is_ok() && out.len() == length, "{done:?}: {} of {length} bytes", out.len());
+        let mut out = vec![0; length];
+        let inflated =
+            Decoder::new(Format::Deflate).decompress(&self.blocks, &mut out, false).map(|it| it.output.len());
+        assert!(matches!(inflated, Ok(len) if len == length), "{inflated:?} of {length} bytes");
         out.into()
     }
 }

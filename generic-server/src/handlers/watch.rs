@@ -4,7 +4,6 @@ mod encode;
 mod replaced;
 
 use std::{
-    convert::Infallible,
     pin::{Pin, pin},
     sync::Arc,
     time::{Duration, Instant},
@@ -143,7 +142,7 @@ pub(super) async fn serve(mut target: Target) -> Result<Response, Status> {
         let events = events.unwrap_or_else(|error| stream::iter([error]).boxed());
         return websocket::watch(&mut target.request, events, media);
     }
-    let body = events.map_or_else(Body::full, |events| Body::stream(events.map(Ok::<_, Infallible>)));
+    let body = events.map_or_else(Body::full, |events| Body::stream(events.map(Ok::<_, !>)));
     let response = response::bytes(StatusCode::OK, content_type, body);
     Ok(if may_compress { compress::watch_list(&target.request, response) } else { response })
 }

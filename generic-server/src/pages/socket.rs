@@ -2,7 +2,6 @@
 //! authenticated and bypass the server's limits.
 
 use std::{
-    convert::Infallible,
     io,
     os::unix::fs::FileTypeExt as _,
     path::{Path, PathBuf},
@@ -105,7 +104,7 @@ impl DebugSocket {
 async fn connection(stream: UnixStream, verbosity: Arc<Verbosity>) {
     let service = service_fn(move |request| {
         let verbosity = verbosity.clone();
-        async move { Ok::<_, Infallible>(answer(request, &verbosity).await) }
+        async move { Ok::<_, !>(answer(request, &verbosity).await) }
     });
     let mut http = http1::Builder::new();
     http.timer(TokioTimer::new()).header_read_timeout(HEADER_TIMEOUT).keep_alive(false);

@@ -2,7 +2,6 @@
 
 use std::{
     any::Any,
-    convert::Infallible,
     future::ready,
     io,
     net::SocketAddr,
@@ -388,7 +387,7 @@ where
                 signal.notify_one();
             }
             hpack::mark_unique(response.headers_mut());
-            Ok::<_, Infallible>(response)
+            Ok::<_, !>(response)
         }))
     });
     let mut connection = pin!(http.serve_connection(TokioIo::new(frames), service));
@@ -474,7 +473,7 @@ where
                 // The client moves to another server between two requests.
                 response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
             }
-            Ok::<_, Infallible>(response)
+            Ok::<_, !>(response)
         })
     });
     let stream = TokioIo::new(Heads::new(stream, Arc::clone(&usage)).holding(hold));

@@ -26,13 +26,10 @@ impl FirstLine {
         let mut escaped: Option<Vec<u8>> = None;
         for (i, byte) in bytes.iter().copied().enumerate() {
             self.0 = match (self.0, byte) {
-                (Part::Behind, _) => match &mut escaped {
-                    None => return None,
-                    Some(escaped) => {
-                        escaped.extend_from_slice(&bytes[i..]);
-                        break;
-                    }
-                },
+                (Part::Behind, _) => {
+                    escaped.as_mut()?.extend_from_slice(&bytes[i..]);
+                    break;
+                }
                 (Part::Before, b'\r' | b'\n') => Part::Before,
                 (_, b'\n') | (Part::Path | Part::Query, b' ') => Part::Behind,
                 (Part::Before | Part::Method, b' ') => Part::Path,

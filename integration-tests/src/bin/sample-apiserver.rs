@@ -4,7 +4,7 @@
 //! discovery, a list, `echo` (the user the front proxy asserts), `stream` (a body in two parts, a second apart) and
 //! `upgrade` (echoes a line over an upgraded connection).
 
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::stream;
@@ -21,7 +21,7 @@ use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio_rustls::TlsAcceptor;
 
-type Body = BoxBody<Bytes, Infallible>;
+type Body = BoxBody<Bytes, !>;
 
 #[tokio::main]
 async fn main() {
@@ -51,7 +51,7 @@ async fn main() {
     }
 }
 
-async fn answer(request: Request<Incoming>) -> Result<Response<Body>, Infallible> {
+async fn answer(request: Request<Incoming>) -> Result<Response<Body>, !> {
     let path = request.uri().path().trim_end_matches('/').to_owned();
     Ok(match path.as_str() {
         "/apis/sample.test/v1" => document(

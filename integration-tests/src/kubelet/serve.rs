@@ -1,7 +1,5 @@
 //! The kubelet's routes.
 
-use std::convert::Infallible;
-
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
 use http::{HeaderMap, HeaderValue, Request, Response, StatusCode, header};
@@ -20,7 +18,7 @@ use tokio::{
 
 use super::{command, forward};
 
-type Answer = Response<BoxBody<Bytes, Infallible>>;
+type Answer = Response<BoxBody<Bytes, !>>;
 
 /// Serves the requests of one connection.
 pub(super) async fn connection<T>(io: T, asked: mpsc::UnboundedSender<String>)
@@ -29,7 +27,7 @@ where
 {
     let service = service_fn(move |request| {
         let answer = answer(request, &asked);
-        async move { Ok::<_, Infallible>(answer) }
+        async move { Ok::<_, !>(answer) }
     });
     let mut http = hyper::server::conn::http1::Builder::new();
     // Clients may disconnect.

@@ -3,7 +3,6 @@
 mod unauthenticated;
 
 use std::{
-    convert::Infallible,
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering},
@@ -32,7 +31,7 @@ use tokio_rustls::{TlsConnector, client::TlsStream};
 
 use crate::frames::{PREFACE, frame};
 
-type Body = BoxBody<Bytes, Infallible>;
+type Body = BoxBody<Bytes, !>;
 type Http2 = Connection<TokioIo<TlsStream<TcpStream>>, Body, TokioExecutor>;
 
 /// Opens a connection that negotiates HTTP/2 but sends nothing.
@@ -227,7 +226,7 @@ fn counted(pieces: usize) -> (Arc<AtomicUsize>, Body) {
     let counter = asked.clone();
     let frames = futures_util::stream::iter(0..pieces).map(move |_| {
         counter.fetch_add(1, Ordering::SeqCst);
-        Ok::<_, Infallible>(Frame::data(Bytes::from_static(&[b' '; 16 << 10])))
+        Ok::<_, !>(Frame::data(Bytes::from_static(&[b' '; 16 << 10])))
     });
     (asked, BodyExt::boxed(StreamBody::new(frames)))
 }

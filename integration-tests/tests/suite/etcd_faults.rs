@@ -220,7 +220,7 @@ fn late_and_lost_answers() {
             });
             relay.disconnect();
             relay.hold(false);
-            Some(write.join().expect("no panic")).filter(|_| is_applied)
+            is_applied.then_some(write.join().expect("no panic"))
         });
         reply.map(|reply| (reply, etcd.version_of(&key) - before))
     };

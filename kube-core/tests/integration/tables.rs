@@ -22,13 +22,16 @@ fn rows(printer: &dyn Printer, object: &Value) -> Vec<String> {
         let row = object! { "cells" => cells, "conditions" => conditions, "object" => carried };
         let mut text = Vec::new();
         json::encode_part_into(&mut text, json::Part::Row, &row, level);
-        String::from_utf8(text).unwrap()
+        String::from_utf8(text).expect("JSON")
     };
     vec![row(metadata.clone(), None), row(metadata, Some(2)), row(object.clone(), None), row(object.clone(), Some(2))]
 }
 
 fn check(printer: &dyn Printer, served: &Bytes) {
-    assert_eq!(rows(printer, &schema::decode_served(served).unwrap()), rows(printer, &raw::decode(served).unwrap()));
+    assert_eq!(
+        rows(printer, &schema::decode_served(served).expect("JSON")),
+        rows(printer, &raw::decode(served).expect("JSON"))
+    );
 }
 
 #[test]

@@ -15,6 +15,7 @@ const MAX_IDENTITY_FILE: u64 = 1 << 20;
 const ADVICE: &str = "pass what `age-keygen -y FILE` prints";
 
 /// At least one public key.
+#[expect(deprecated, reason = "--backup-recipient takes X25519 keys, which every `age-keygen` writes")]
 pub(crate) struct Recipients(Vec<x25519::Recipient>);
 
 impl Recipients {

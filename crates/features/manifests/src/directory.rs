@@ -2,7 +2,6 @@
 
 use std::{
     collections::BTreeSet,
-    convert::Infallible,
     io,
     path::{Path, PathBuf},
     sync::{Arc, OnceLock},
@@ -184,7 +183,7 @@ impl ManifestsDir {
         applier: &mut Applier,
         pruner: &mut Pruner<'_>,
         on_tried: &(dyn Fn() + Sync),
-    ) -> Infallible {
+    ) -> ! {
         let mut backoff = supervisor::Backoff::new(INITIAL_BACKOFF, MAX_BACKOFF);
         self.apply(applier, on_tried).await;
         loop {
@@ -193,7 +192,7 @@ impl ManifestsDir {
                     let is_done = leftovers.is_empty() && applier.is_done();
                     *self.leftovers.lock() = leftovers;
                     if is_done {
-                        return std::future::pending().await;
+                        std::future::pending::<!>().await
                     }
                 }
                 Err(status) => {

@@ -3,14 +3,15 @@
 use proc_macro::TokenStream;
 use quote::{ToTokens as _, format_ident, quote};
 use syn::{
-    FnArg, ItemFn, Lifetime, Pat, Receiver, ReturnType, Signature, TypeReference, parse_macro_input, parse_quote,
+    FnArg, ItemFn, Lifetime, Pat, Receiver, ReceiverKind, ReturnType, Signature, TypeReference, parse_macro_input,
+    parse_quote,
     visit_mut::{self, VisitMut},
 };
 
 pub(crate) fn expand(item: TokenStream) -> TokenStream {
     let is_associated =
         item.to_string().split(|c: char| !c.is_alphanumeric()).any(|word| matches!(word, "self" | "Self"));
-    let ItemFn { attrs, vis, sig, block } = parse_macro_input!(item);
+    let ItemFn { attrs, vis, sig, block, .. } = parse_macro_input!(item);
     let (body_name, boxed_name) = (format_ident!("{}_body", sig.ident), format_ident!("{}_boxed", sig.ident));
     let body = Signature { ident: body_name.clone(), ..sig.clone() };
 
@@ -44,7 +45,7 @@ fn boxed_output(output: &impl quote::ToTokens) -> ReturnType {
 pub(crate) fn name_argument((index, parameter): (usize, &mut FnArg)) -> impl quote::ToTokens + use<> {
     match parameter {
         FnArg::Receiver(receiver) => {
-            receiver.mutability = receiver.reference.as_ref().and(receiver.mutability);
+            receiver.mutability = None;
             receiver.self_token.to_token_stream()
         }
         FnArg::Typed(typed) => {
@@ -61,7 +62,7 @@ struct NameLifetimes;
 
 impl VisitMut for NameLifetimes {
     fn visit_receiver_mut(&mut self, receiver: &mut Receiver) {
-        if let Some((_, lifetime)) = &mut receiver.reference {
+        if let ReceiverKind::Reference(_, lifetime, _) = &mut receiver.kind {
             lifetime.get_or_insert_with(|| parse_quote!('call));
         }
         visit_mut::visit_receiver_mut(self, receiver);

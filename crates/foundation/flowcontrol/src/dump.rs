@@ -153,7 +153,7 @@ fn requests(level: &Level) -> Vec<Line> {
         let (request, queue, arrived) = (running.request.clone(), running.queue, running.arrived);
         lines.push(Line { request, queue, place: None, arrived, started: Some(running.started) });
     }
-    lines.sort_by_key(|line| (line.queue.map_or(usize::MAX, |q| q), line.place.unwrap_or(usize::MAX)));
+    lines.sort_by_key(|line| (line.queue.unwrap_or(usize::MAX), line.place.unwrap_or(usize::MAX)));
     lines
 }
 

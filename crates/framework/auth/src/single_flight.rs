@@ -75,10 +75,7 @@ impl Budget {
 
 #[cfg(test)]
 mod tests {
-    use std::{
-        convert::Infallible,
-        sync::atomic::{AtomicUsize, Ordering},
-    };
+    use std::sync::atomic::{AtomicUsize, Ordering};
 
     use super::*;
 
@@ -100,7 +97,7 @@ mod tests {
             let (flight, asked) = (flight.clone(), asked.clone());
             tokio::spawn(async move {
                 let begin = || {
-                    Ok::<_, Infallible>(async move {
+                    Ok::<_, !>(async move {
                         tokio::time::sleep(Duration::from_secs(1)).await;
                         asked.fetch_add(1, Ordering::SeqCst)
                     })
@@ -120,9 +117,9 @@ mod tests {
     #[tokio::test]
     async fn a_question_that_panicked_is_asked_again() {
         let flight = Flight::<u8>::default();
-        let begin = || Ok::<_, Infallible>(async { panic!("on purpose") });
+        let begin = || Ok::<_, !>(async { panic!("on purpose") });
         assert_eq!(flight.join(begin).await, Ok(None));
-        assert_eq!(flight.join(|| Ok::<_, Infallible>(async { 1 })).await, Ok(Some(1)));
+        assert_eq!(flight.join(|| Ok::<_, !>(async { 1 })).await, Ok(Some(1)));
         assert_eq!(Flight::<u8>::default().join(|| Err::<std::future::Ready<u8>, _>("no")).await, Err("no"));
     }
 }

@@ -155,9 +155,8 @@ impl State {
     /// Returns the keys that are deleted or have several versions: the compaction candidates after startup.
     pub(crate) fn superseded(&self) -> impl Iterator<Item = (i64, Bytes)> {
         self.keys.iter().flat_map(|(key, versions)| {
-            let replaced =
-                versions.older.iter().skip(1).chain(Some(&versions.last).filter(|_| !versions.older.is_empty()));
-            let deleted = Some(versions.last.revision).filter(|_| !versions.last.exists());
+            let replaced = versions.older.iter().skip(1).chain((!versions.older.is_empty()).then_some(&versions.last));
+            let deleted = (!versions.last.exists()).then_some(versions.last.revision);
             replaced.map(|version| version.revision).chain(deleted).map(|revision| (revision, key.clone()))
         })
     }

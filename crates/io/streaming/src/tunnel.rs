@@ -82,7 +82,7 @@ async fn pack<R: AsyncRead + Unpin>(from: &mut R, sink: &WebSocketSink, rate: Op
 
 #[cfg(test)]
 mod tests {
-    use tokio::io::{AsyncReadExt as _, duplex};
+    use tokio::io::duplex;
 
     use super::*;
 

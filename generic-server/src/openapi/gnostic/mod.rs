@@ -4,8 +4,6 @@
 pub(super) mod v2;
 pub(super) mod v3;
 
-use std::convert::Infallible;
-
 use apimachinery::{
     Value,
     codec::{
@@ -119,7 +117,7 @@ pub(super) fn encode(of: &Type, document: &Value) -> Vec<u8> {
 
 /// Appends a field that holds what `write` appends.
 fn put_message(out: &mut Vec<u8>, number: u32, write: impl FnOnce(&mut Vec<u8>)) {
-    let done: Result<(), Infallible> = wire::put_message(out, key(number, BYTES), |out| {
+    let done: Result<(), !> = wire::put_message(out, key(number, BYTES), |out| {
         write(out);
         Ok(())
     });

@@ -107,7 +107,9 @@ impl Server {
         write_credentials(&authority, dir)?;
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_slice(authority.pem().as_bytes())?)?;
-        let tls = ClientConfig::builder().with_root_certificates(roots);
+        let tls = ClientConfig::builder_with_provider(rustls::crypto::aws_lc_rs::default_provider().into())
+            .with_safe_default_protocol_versions()?
+            .with_root_certificates(roots);
 
         let mut arguments = FLAGS.map(|flag| flag.replace("DIR", &dir.to_string_lossy())).to_vec();
         arguments.push("--secure-port=REPLICA".to_owned());

@@ -105,9 +105,9 @@ fn denials_wait_without_a_seat() {
         // Each has taken the only permit of its kind by then, and waits for three seconds.
         thread::sleep(Duration::from_secs(1));
         let is_served = |request: &dyn Fn() -> u16| {
-            (0..).take_while(|_| denials.iter().all(|denial| !denial.is_finished())).any(|_| request() != 429)
+            (0..u32::MAX).take_while(|_| denials.iter().all(|denial| !denial.is_finished())).any(|_| request() != 429)
         };
-        assert!(is_served(&allowed) && is_served(&|| review("configmaps")));
-        assert_eq!(denials.map(|denial| denial.join().expect("no panic")), [503, 503]);
+        let served = [is_served(&allowed), is_served(&|| review("configmaps"))];
+        assert_eq!((denials.map(|denial| denial.join().expect("no panic")), served), ([503; 2], [true; 2]));
     });
 }

@@ -1,7 +1,6 @@
 //! An external signer that only publishes keys. The test signs its own tokens.
 
 use std::{
-    convert::Infallible,
     path::Path,
     sync::{Arc, Mutex},
 };
@@ -68,7 +67,7 @@ impl Signer {
 
 type Response = http::Response<tonic::body::Body>;
 
-async fn answer(request: http::Request<Incoming>, keys: Vec<Key>) -> Result<Response, Infallible> {
+async fn answer(request: http::Request<Incoming>, keys: Vec<Key>) -> Result<Response, !> {
     Ok(match request.uri().path() {
         "/v1.ExternalJWTSigner/Metadata" => reply(request, Seconds(3600)).await,
         _ => reply(request, Keys { keys, timestamp: Some(Seconds(1)), refresh_hint_seconds: 1 }).await,

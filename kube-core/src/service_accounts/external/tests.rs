@@ -1,7 +1,6 @@
 //! Tests valid and invalid responses from a signer on a socket.
 
 use std::{
-    convert::Infallible,
     future::Future,
     path::{Path, PathBuf},
     pin::Pin,
@@ -61,10 +60,7 @@ fn now_is<T: Send + 'static>(answer: Result<T, Status>) -> Answered<T> {
     Box::pin(std::future::ready(answer.map(Response::new)))
 }
 
-async fn answer(
-    state: Shared,
-    request: http::Request<hyper::body::Incoming>,
-) -> Result<http::Response<Body>, Infallible> {
+async fn answer(state: Shared, request: http::Request<hyper::body::Incoming>) -> Result<http::Response<Body>, !> {
     let request = request.map(Body::new);
     Ok(match request.uri().path() {
         "/v1.ExternalJWTSigner/Metadata" => {

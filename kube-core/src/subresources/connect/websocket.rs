@@ -202,7 +202,7 @@ pub(super) async fn ports(
         return Ok(refused_tunnel(request));
     };
     let chosen = header_of(&answer.headers, PROTOCOL_VERSION).trim();
-    let chosen = Some(format!("{}{chosen}", tunnel::PREFIX)).filter(|_| !chosen.is_empty());
+    let chosen = (!chosen.is_empty()).then(|| format!("{}{chosen}", tunnel::PREFIX));
     let chosen = chosen.filter(|chosen| asked_protocols(&request.headers).any(|asked| asked == chosen));
     let headers = handshake.answer(chosen.as_deref());
     metrics.tunnelled(StatusCode::SWITCHING_PROTOCOLS.as_u16());

@@ -51,7 +51,6 @@ impl Watch {
 
 #[cfg(test)]
 mod tests {
-    use std::convert::Infallible;
 
     use bytes::Bytes;
     use futures_util::{StreamExt, stream};
@@ -61,7 +60,7 @@ mod tests {
     #[tokio::test]
     async fn events_come_in_whatever_pieces() {
         let pieces = ["{\"type\":\"ADD", "ED\"}\n\n{\"type\":", "\"DELETED\"}\n", "{\"type\":\"cut"];
-        let pieces = stream::iter(pieces).map(|piece| Ok::<_, Infallible>(Bytes::from_static(piece.as_bytes())));
+        let pieces = stream::iter(pieces).map(|piece| Ok::<_, !>(Bytes::from_static(piece.as_bytes())));
         let mut watch = Watch::new(Body::stream(pieces));
         let mut types = Vec::new();
         while let Some(event) = watch.next().await {

@@ -86,18 +86,19 @@ pub(super) fn count_items(text: &str) -> usize {
     let (mut depth, mut members, mut key) = (0, 0, Cow::Borrowed(""));
     let (mut items, mut is_list) = (0, false);
     for (event, _) in Parser::new_from_str_with_options(text, options()).map_while(Result::ok) {
-        let opens = matches!(event, Event::SequenceStart(..) | Event::MappingStart(..));
+        let opens = matches!(event, Event::SequenceStart { .. } | Event::MappingStart { .. });
         match event {
-            Event::SequenceEnd | Event::MappingEnd => depth -= 1,
-            Event::DocumentEnd => break,
+            Event::SequenceEnd { .. } | Event::MappingEnd { .. } => depth -= 1,
+            Event::DocumentEnd { .. } => break,
             _ if depth == 2 && key == "items" => items += 1,
-            Event::Scalar(name, ..) if depth == 1 && members % 2 == 0 => {
+            Event::Scalar { value: name, .. } if depth == 1 && members % 2 == 0 => {
                 members += 1;
                 key = name;
             }
             value if depth == 1 => {
                 members += 1;
-                is_list |= key == "kind" && matches!(value, Event::Scalar(kind, ..) if kind.ends_with("List"));
+                is_list |=
+                    key == "kind" && matches!(value, Event::Scalar { value: kind, .. } if kind.ends_with("List"));
             }
             _ => {}
         }
@@ -205,26 +206,26 @@ impl Builder {
         for (event, span) in Parser::new_from_str_with_options(text, options()).map_while(Result::ok) {
             let mut range = byte_range(&span, text);
             let (shape, anchor) = match event {
-                Event::Scalar(content, style, anchor, _) => {
-                    let is_plain = style == ScalarStyle::Plain;
+                Event::Scalar { value: content, style, anchor_id: anchor, .. } => {
+                    let is_plain = matches!(style, ScalarStyle::Plain { .. });
                     // An omitted value has the span of another token.
                     if is_plain && (content.is_empty() || content == "~" && &text[range.clone()] != "~") {
                         range.end = range.start;
                     }
                     (Shape::Scalar { text: Str::from(&*content), is_plain }, anchor)
                 }
-                Event::Alias(anchor) => match builder.anchors.get(&anchor) {
+                Event::Alias { anchor_id: anchor, .. } => match builder.anchors.get(&anchor) {
                     Some(target) => (Shape::Alias(*target), 0),
                     None => break,
                 },
-                Event::UnresolvedAlias(_) => break,
-                Event::SequenceStart(_, anchor, _) => (Shape::List(Vec::new()), anchor),
-                Event::MappingStart(_, anchor, _) => (Shape::Mapping(Vec::new()), anchor),
-                Event::SequenceEnd | Event::MappingEnd => {
+                Event::UnresolvedAlias { .. } => break,
+                Event::SequenceStart { anchor_id: anchor, .. } => (Shape::List(Vec::new()), anchor),
+                Event::MappingStart { anchor_id: anchor, .. } => (Shape::Mapping(Vec::new()), anchor),
+                Event::SequenceEnd { .. } | Event::MappingEnd { .. } => {
                     builder.close();
                     continue;
                 }
-                Event::DocumentEnd => {
+                Event::DocumentEnd { .. } => {
                     builder.outline.is_whole = true;
                     break;
                 }
@@ -266,8 +267,7 @@ impl Builder {
     /// Pairs keys with values, and notes the duplicates.
     fn members(&mut self, children: &[NodeId]) -> Vec<Member> {
         let (outline, mut members, mut written) = (&self.outline, Vec::new(), Vec::new());
-        for pair in children.chunks_exact(2) {
-            let (key, value) = (pair[0], pair[1]);
+        for &[key, value] in children.as_chunks().0 {
             if matches!(&outline[key].shape, Shape::Scalar { text, is_plain: true } if text == "<<") {
                 let merged = outline.items(value).iter().rev().chain([&value]);
                 members.extend(merged.flat_map(|mapping| outline.members(*mapping)).cloned());

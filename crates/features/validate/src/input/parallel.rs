@@ -71,7 +71,7 @@ impl Parsing<'_> {
         if self.bytes.fetch_add(repeated, Relaxed) + repeated > MAX_BYTES {
             return Err(InputError::TooLarge(self.file.name.clone()));
         }
-        self.room.fetch_update(Relaxed, Relaxed, |room| room.checked_sub(objects.len())).map_err(|_| too_many())?;
+        self.room.try_update(Relaxed, Relaxed, |room| room.checked_sub(objects.len())).map_err(|_| too_many())?;
         if !self.has_manifest.load(Relaxed) && skip::has_manifest(self.path, &self.file.text, &objects) {
             self.has_manifest.store(true, Relaxed);
         }

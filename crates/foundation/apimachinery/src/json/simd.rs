@@ -6,7 +6,7 @@ use wide::u8x16;
 #[inline]
 pub(crate) fn plain_end(bytes: &[u8], mut pos: usize) -> usize {
     while let Some(chunk) = bytes.get(pos..).and_then(|rest| rest.first_chunk::<16>()) {
-        let lane = u8x16::new(*chunk);
+        let lane = u8x16::from_array(*chunk);
         let stops = bits(controls(lane) | equal(lane, b'"') | equal(lane, b'\\'));
         if stops != 0 {
             return pos + stops.trailing_zeros() as usize;
@@ -23,9 +23,9 @@ pub(crate) fn plain_end(bytes: &[u8], mut pos: usize) -> usize {
 #[inline(always)]
 pub(super) fn special_end(bytes: &[u8], mut pos: usize) -> usize {
     while pos < bytes.len() {
-        let lane = u8x16::new(window(bytes, pos));
+        let lane = u8x16::from_array(window(bytes, pos));
         // One bit tells `"` from `&`, and `<` from `>`.
-        let paired = equal(lane | u8x16::new([4; 16]), b'&') | equal(lane | u8x16::new([2; 16]), b'>');
+        let paired = equal(lane | u8x16::splat(4), b'&') | equal(lane | u8x16::splat(2), b'>');
         let stops = bits(controls(lane) | paired | equal(lane, b'\\') | lane);
         if stops != 0 {
             return pos + stops.trailing_zeros() as usize;
@@ -40,7 +40,7 @@ pub(super) fn special_end(bytes: &[u8], mut pos: usize) -> usize {
 pub(super) fn first_difference(bytes: &[u8], a: usize, b: usize, len: usize) -> Option<usize> {
     let mut at = 0;
     while at < len {
-        let same = bits(u8x16::new(window(bytes, a + at)).cmp_eq(u8x16::new(window(bytes, b + at))));
+        let same = bits(u8x16::from_array(window(bytes, a + at)).simd_eq(u8x16::from_array(window(bytes, b + at))));
         if same != 0xffff {
             return Some(at + same.trailing_ones() as usize).filter(|at| *at < len);
         }
@@ -95,9 +95,9 @@ pub(crate) fn structure(bytes: &[u8]) -> impl Iterator<Item = (usize, Structure)
 pub(crate) fn needs_no_escape(text: &str) -> bool {
     #[inline(always)]
     fn is_plain(chunk: [u8; 16]) -> bool {
-        let lane = u8x16::new(chunk);
+        let lane = u8x16::from_array(chunk);
         // One bit tells `"` from `&`, and `<` from `>`.
-        let paired = equal(lane | u8x16::new([4; 16]), b'&') | equal(lane | u8x16::new([2; 16]), b'>');
+        let paired = equal(lane | u8x16::splat(4), b'&') | equal(lane | u8x16::splat(2), b'>');
         bits(controls(lane) | paired | equal(lane, b'\\') | equal(lane, 0xe2)) == 0
     }
     /// Returns the first and last `N` bytes, which may overlap, and spaces.
@@ -151,15 +151,15 @@ impl Block {
     fn of(bytes: &[u8; 64]) -> Self {
         let mut block = Block::default();
         for (i, chunk) in bytes.as_chunks::<16>().0.iter().enumerate() {
-            let lane = u8x16::new(*chunk);
+            let lane = u8x16::from_array(*chunk);
             // Brackets and braces differ in this bit only.
-            let folded = lane | u8x16::new([0x20; 16]);
+            let folded = lane | u8x16::splat(0x20);
             block.quotes |= bits(equal(lane, b'"')) << (16 * i);
             block.backslashes |= bits(equal(lane, b'\\')) << (16 * i);
             block.opens |= bits(equal(folded, b'{')) << (16 * i);
             block.closes |= bits(equal(folded, b'}')) << (16 * i);
             block.commas |= bits(equal(lane, b',')) << (16 * i);
-            block.blanks |= bits(lane.min(u8x16::new([b' '; 16])).cmp_eq(lane)) << (16 * i);
+            block.blanks |= bits(lane.min(u8x16::splat(b' ')).simd_eq(lane)) << (16 * i);
         }
         block
     }
@@ -237,17 +237,17 @@ impl Strings {
 
 #[inline]
 fn equal(lane: u8x16, byte: u8) -> u8x16 {
-    lane.cmp_eq(u8x16::new([byte; 16]))
+    lane.simd_eq(u8x16::splat(byte))
 }
 
 #[inline]
 fn controls(lane: u8x16) -> u8x16 {
-    lane.min(u8x16::new([0x1f; 16])).cmp_eq(lane)
+    lane.min(u8x16::splat(0x1f)).simd_eq(lane)
 }
 
 #[inline]
 fn bits(mask: u8x16) -> u64 {
-    u64::from(mask.move_mask() as u16)
+    u64::from(mask.to_bitmask() as u16)
 }
 
 #[cfg(test)]

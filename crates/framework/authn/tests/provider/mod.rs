@@ -1,6 +1,6 @@
 //! A fake identity provider that serves scripted responses on its own port.
 
-use std::{collections::HashMap, convert::Infallible, sync::Arc};
+use std::{collections::HashMap, sync::Arc};
 
 use apimachinery::{Value, codec::json, meta::Timestamp, object};
 use authn::{
@@ -133,7 +133,7 @@ impl FakeProvider {
                             response = response.header(name, value);
                         }
                         let response = response.body(Full::new(Bytes::from(answer.2))).expect("a response");
-                        std::future::ready(Ok::<_, Infallible>(response))
+                        std::future::ready(Ok::<_, !>(response))
                     });
                     let _ = http1::Builder::new().serve_connection(TokioIo::new(tls), service).await;
                 });

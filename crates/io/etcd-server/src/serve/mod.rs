@@ -4,7 +4,7 @@ mod gateway;
 mod http;
 mod tls;
 
-use std::{convert::Infallible, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
+use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
 use ::http::{Method, Request, Response, header::CONTENT_TYPE};
 use anyhow::Context as _;
@@ -251,7 +251,7 @@ where
 {
     let service = service_fn(move |request: Request<Incoming>| {
         let app = app.clone();
-        async move { Ok::<_, Infallible>(app.answer(request, metrics_only).await) }
+        async move { Ok::<_, !>(app.answer(request, metrics_only).await) }
     });
     let mut builder = auto::Builder::new(TokioExecutor::new());
     builder.http1().timer(TokioTimer::new()).header_read_timeout(HANDSHAKE);

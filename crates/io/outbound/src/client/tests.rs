@@ -63,10 +63,10 @@ async fn server_allowing(streams: u32) -> (String, Arc<AtomicUsize>) {
         async move {
             let Ok(stream) = accepting.await else { return };
             let service = service_fn(|request: Request<Incoming>| async move {
-                type Frames = Result<http_body::Frame<Bytes>, std::convert::Infallible>;
+                type Frames = Result<http_body::Frame<Bytes>, !>;
                 let count = usize::from(request.uri().path() == "/watch");
                 let frames = futures_util::StreamExt::take(futures_util::stream::pending::<Frames>(), count);
-                Ok::<_, std::convert::Infallible>(Response::new(StreamBody::new(frames)))
+                Ok::<_, !>(Response::new(StreamBody::new(frames)))
             });
             let mut builder = auto::Builder::new(TokioExecutor::new());
             builder.http2().max_concurrent_streams(streams);

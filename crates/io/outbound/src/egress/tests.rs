@@ -1,6 +1,6 @@
 //! Tests connections to an echo server through in-process proxies.
 
-use std::{collections::HashMap, convert::Infallible, path::Path, sync::Arc};
+use std::{collections::HashMap, path::Path, sync::Arc};
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use futures_util::{StreamExt as _, stream};
@@ -242,13 +242,13 @@ fn konnectivity(socket: &Path) -> Arc<std::sync::atomic::AtomicU64> {
     closed
 }
 
-type Frames = Result<Frame<Bytes>, Infallible>;
+type Frames = Result<Frame<Bytes>, !>;
 
 /// Serves one packet stream. Like every grpc-go server, it sends no headers before its first message.
 async fn proxied(
     request: Request<Incoming>,
     closed: Arc<std::sync::atomic::AtomicU64>,
-) -> Result<Response<StreamBody<impl futures_util::Stream<Item = Frames>>>, Infallible> {
+) -> Result<Response<StreamBody<impl futures_util::Stream<Item = Frames>>>, !> {
     assert_eq!(request.uri().path(), "/ProxyService/Proxy");
     let (answers, mut waiting) = mpsc::channel::<Frame<Bytes>>(16);
     tokio::spawn(async move {

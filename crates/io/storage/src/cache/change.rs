@@ -233,7 +233,7 @@ impl WatchEvent {
                 json_frame("BOOKMARK", &bookmark(*revision, *initial_events_end))
             }
             WatchEvent::Object { kind, object, change } => {
-                let encode = || Ok::<_, std::convert::Infallible>(json_frame(kind.as_str(), &object.json()));
+                let encode = || Ok::<_, !>(json_frame(kind.as_str(), &object.json()));
                 let frame = match change {
                     Some(change) => change.frame(FormId::JSON, *kind, encode),
                     None => encode(),

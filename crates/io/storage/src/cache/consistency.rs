@@ -3,7 +3,7 @@
 //! As upstream's does, a check compares the keys and their revisions at the cache's own revision, so a cache that merely
 //! lags passes. Differs: it reads no values, so an object that cannot be decrypted or decoded is checked like any other.
 
-use std::{convert::Infallible, sync::atomic::Ordering::Relaxed, time::Duration};
+use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 
 use futures_util::future::join_all;
 use tokio::time::{sleep, timeout};
@@ -95,7 +95,7 @@ pub(super) async fn until_different(store: &dyn Store, shared: &Shared, epoch: &
 
 /// Ends the cache's epoch if its list or its new watch has missed a write that was being committed. This is part of
 /// loading from a store without [complete reads](crate::Guarantees::complete_reads), so no setting turns it off.
-pub(super) async fn verify_start(store: &dyn Store, shared: &Shared, epoch: &Epoch) -> Infallible {
+pub(super) async fn verify_start(store: &dyn Store, shared: &Shared, epoch: &Epoch) -> ! {
     if !store.guarantees().complete_reads {
         for pause in START_CHECKS {
             sleep(pause).await;

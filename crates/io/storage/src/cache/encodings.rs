@@ -224,7 +224,6 @@ impl FormBudget {
 
 #[cfg(test)]
 mod tests {
-    use std::convert::Infallible;
 
     use super::*;
     use crate::cache::Decoded;
@@ -236,7 +235,7 @@ mod tests {
     fn form(budget: &FormBudget, object: &Arc<Object>, id: u32, size: usize, made: &mut usize) -> usize {
         let make = |_: &Object| {
             *made += 1;
-            Ok::<_, Infallible>(Bytes::from(vec![0; size]))
+            Ok::<_, !>(Bytes::from(vec![0; size]))
         };
         budget.form(object, FormId(id), make).unwrap().len()
     }
@@ -267,7 +266,7 @@ mod tests {
         form(&budget, &read, 1, 200, &mut made);
         let written: Vec<_> = (1..1000).map(object).collect();
         for o in &written {
-            budget.recent_form(o, FormId(1), |_| Ok::<_, Infallible>(Bytes::from(vec![0; 200]))).unwrap();
+            budget.recent_form(o, FormId(1), |_| Ok::<_, !>(Bytes::from(vec![0; 200]))).unwrap();
             form(&budget, o, 1, 200, &mut made);
         }
         form(&budget, &read, 1, 200, &mut made);

@@ -6,9 +6,7 @@
 
 use std::{io, path::Path};
 
-use redb::StorageBackend;
-
-use super::files::FileSystem;
+use super::{OpenFile, files::FileSystem};
 use crate::Revision;
 
 /// The note's file name.
@@ -33,7 +31,7 @@ impl Acknowledged {
     }
 
     /// Overwrites the note in its open file.
-    pub(crate) fn write(self, file: &dyn StorageBackend) -> io::Result<()> {
+    pub(crate) fn write(self, file: &dyn OpenFile) -> io::Result<()> {
         file.write(0, &self.encode())
     }
 

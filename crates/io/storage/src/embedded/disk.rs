@@ -11,9 +11,9 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use redb::{Database, StorageBackend};
+use redb::Database;
 
-use super::{files::FileSystem, frozen::Frozen};
+use super::{OpenFile, engine_file::database_in, files::FileSystem, frozen::Frozen};
 use crate::Error;
 
 /// The ranges of a database file written since its last sync.
@@ -62,7 +62,7 @@ impl Unsynced {
     }
 
     /// Persists the data that reads of the file return.
-    pub(crate) fn mend(&self, file: &dyn StorageBackend) -> io::Result<()> {
+    pub(crate) fn mend(&self, file: &dyn OpenFile) -> io::Result<()> {
         let ranges = self.ranges.lock().clone();
         if ranges.is_empty() {
             return Ok(());
@@ -85,9 +85,9 @@ impl Unsynced {
 const MEND: usize = 1 << 20;
 
 #[derive(Debug)]
-struct Tracked(Box<dyn StorageBackend>, Arc<Unsynced>);
+struct Tracked(Box<dyn OpenFile>, Arc<Unsynced>);
 
-impl StorageBackend for Tracked {
+impl OpenFile for Tracked {
     fn len(&self) -> io::Result<u64> {
         self.0.len()
     }
@@ -135,7 +135,7 @@ impl StorageBackend for Tracked {
 
 /// Opens an existing database file after persisting its unsynced writes.
 pub(crate) fn open_database(
-    file: io::Result<Box<dyn StorageBackend>>,
+    file: io::Result<Box<dyn OpenFile>>,
     path: &Path,
     cache: usize,
     unsynced: &Arc<Unsynced>,
@@ -157,18 +157,16 @@ fn start_engine(
     path: &Path,
     cache: usize,
     unsynced: &Arc<Unsynced>,
-    open: impl FnOnce() -> io::Result<Box<dyn StorageBackend>>,
+    open: impl FnOnce() -> io::Result<Box<dyn OpenFile>>,
 ) -> Result<Database, Error> {
     let file = open().map_err(|error| io_failed(&error, &format!("cannot open {}", path.display())))?;
     let backend = Tracked(file, unsynced.clone());
     let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
     // The engine trusts a cleanly closed file, and may panic if it was modified since.
-    sound(&name, || redb::Builder::new().set_cache_size(cache).create_with_backend(backend).map_err(failed)).map_err(
-        |error| match error {
-            Error::Corrupt(message) if !message.starts_with(&name) => Error::Corrupt(format!("{name}: {message}")),
-            error => error,
-        },
-    )
+    sound(&name, || database_in(backend, cache)).map_err(|error| match error {
+        Error::Corrupt(message) if !message.starts_with(&name) => Error::Corrupt(format!("{name}: {message}")),
+        error => error,
+    })
 }
 
 /// Closes a database. The engine does not need what it fails to write here: a panic either repeats the failure that
@@ -219,8 +217,8 @@ pub(crate) fn failed(error: impl Into<redb::Error>) -> Error {
         redb::Error::Io(error) => io_failed(&error, "store.redb"),
         redb::Error::Corrupted(message) => Error::Corrupt(message),
         redb::Error::TableDoesNotExist(table) => Error::Corrupt(format!("table {table} is missing")),
-        redb::Error::TableTypeMismatch { table, .. } => {
-            Error::Corrupt(format!("table {table} has unexpected key or value types"))
+        redb::Error::TableTypeMismatch(mismatch) => {
+            Error::Corrupt(format!("table {} has unexpected key or value types", mismatch.table()))
         }
         redb::Error::UpgradeRequired(version) => Error::Corrupt(format!("unsupported redb file format {version}")),
         redb::Error::RepairAborted => Error::Corrupt("the file was not closed cleanly".into()),

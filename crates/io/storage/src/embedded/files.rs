@@ -2,6 +2,7 @@
 //! can inject failures.
 
 use std::{
+    fmt::Debug,
     fs::{self, DirBuilder, File, OpenOptions},
     io,
     ops::Range,
@@ -9,10 +10,32 @@ use std::{
     path::Path,
 };
 
-use redb::StorageBackend;
-
 use super::disk::io_failed;
 use crate::Error;
+
+/// A file that is read and written at offsets.
+#[expect(clippy::len_without_is_empty, reason = "nobody asks for an empty one")]
+pub trait OpenFile: Debug + Send + Sync + 'static {
+    /// Returns its length in bytes.
+    fn len(&self) -> io::Result<u64>;
+
+    /// Fills `out`, and fails if the file ends before that.
+    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()>;
+
+    /// Cuts the file, or extends it with zeros.
+    fn set_len(&self, len: u64) -> io::Result<()>;
+
+    /// Makes its content durable.
+    fn sync_data(&self) -> io::Result<()>;
+
+    /// Writes all of `data`.
+    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()>;
+
+    /// Notes that the engine has finished with it.
+    fn close(&self) -> io::Result<()> {
+        Ok(())
+    }
+}
 
 /// The file operations that a store performs.
 ///
@@ -20,10 +43,10 @@ use crate::Error;
 /// power loss only after [`Self::sync_dir`] succeeds on its directory.
 pub trait FileSystem: Send + Sync + 'static {
     /// Opens an existing file.
-    fn open(&self, path: &Path) -> io::Result<Box<dyn StorageBackend>>;
+    fn open(&self, path: &Path) -> io::Result<Box<dyn OpenFile>>;
 
     /// Creates an empty, owner-only file, fully replacing any existing one.
-    fn create(&self, path: &Path) -> io::Result<Box<dyn StorageBackend>>;
+    fn create(&self, path: &Path) -> io::Result<Box<dyn OpenFile>>;
 
     /// Returns a file's size in bytes, or `None` if it does not exist.
     fn len(&self, path: &Path) -> io::Result<Option<u64>>;
@@ -67,11 +90,11 @@ pub trait FileSystem: Send + Sync + 'static {
 pub struct LocalFiles;
 
 impl FileSystem for LocalFiles {
-    fn open(&self, path: &Path) -> io::Result<Box<dyn StorageBackend>> {
+    fn open(&self, path: &Path) -> io::Result<Box<dyn OpenFile>> {
         Ok(Box::new(LocalFile(OpenOptions::new().read(true).write(true).open(path)?)))
     }
 
-    fn create(&self, path: &Path) -> io::Result<Box<dyn StorageBackend>> {
+    fn create(&self, path: &Path) -> io::Result<Box<dyn OpenFile>> {
         let mut options = OpenOptions::new();
         let file = options.read(true).write(true).create(true).truncate(true).mode(0o600).open(path)?;
         Ok(Box::new(LocalFile(file)))
@@ -147,7 +170,7 @@ impl FileSystem for LocalFiles {
 #[derive(Debug)]
 struct LocalFile(File);
 
-impl StorageBackend for LocalFile {
+impl OpenFile for LocalFile {
     fn len(&self) -> io::Result<u64> {
         Ok(self.0.metadata()?.len())
     }
@@ -175,11 +198,11 @@ impl StorageBackend for LocalFile {
 pub struct UnsyncedFiles;
 
 impl FileSystem for UnsyncedFiles {
-    fn open(&self, path: &Path) -> io::Result<Box<dyn StorageBackend>> {
+    fn open(&self, path: &Path) -> io::Result<Box<dyn OpenFile>> {
         Ok(Box::new(UnsyncedFile(LocalFiles.open(path)?)))
     }
 
-    fn create(&self, path: &Path) -> io::Result<Box<dyn StorageBackend>> {
+    fn create(&self, path: &Path) -> io::Result<Box<dyn OpenFile>> {
         Ok(Box::new(UnsyncedFile(LocalFiles.create(path)?)))
     }
 
@@ -221,9 +244,9 @@ impl FileSystem for UnsyncedFiles {
 }
 
 #[derive(Debug)]
-struct UnsyncedFile(Box<dyn StorageBackend>);
+struct UnsyncedFile(Box<dyn OpenFile>);
 
-impl StorageBackend for UnsyncedFile {
+impl OpenFile for UnsyncedFile {
     fn len(&self) -> io::Result<u64> {
         self.0.len()
     }
@@ -255,7 +278,7 @@ pub(crate) fn parent(path: &Path) -> &Path {
 }
 
 /// Opens a file that is not part of the data directory, read-only.
-pub(crate) fn open_to_read(path: &Path) -> io::Result<Box<dyn StorageBackend>> {
+pub(crate) fn open_to_read(path: &Path) -> io::Result<Box<dyn OpenFile>> {
     Ok(Box::new(LocalFile(File::open(path)?)))
 }
 

@@ -70,8 +70,8 @@ pub(crate) fn encode<'a>(head: &Head, entries: impl Iterator<Item = &'a Entry>, 
     let len = out.len() as u32;
     out[8..12].copy_from_slice(&len.to_le_bytes());
     out[12..16].copy_from_slice(&count.to_le_bytes());
-    for (number, room) in numbers.iter().zip(out[16..HEAD].chunks_exact_mut(8)) {
-        room.copy_from_slice(&number.to_le_bytes());
+    for (number, room) in numbers.iter().zip(out[16..HEAD].as_chunks_mut().0) {
+        *room = number.to_le_bytes();
     }
     seal(out);
     out.resize(out.len().next_multiple_of(BLOCK), 0);

@@ -7,16 +7,15 @@
 use std::{collections::BTreeMap, fmt, io, ops::Range, path::PathBuf, sync::Arc};
 
 use parking_lot::Mutex;
-use redb::StorageBackend;
 
-use super::files::FileSystem;
+use super::{OpenFile, files::FileSystem};
 
 /// The unit of preservation, in bytes. Engine pages span one or more such blocks.
 const BLOCK: u64 = 4096;
 
 /// A point-in-time view of a file; see the module documentation.
 pub(crate) struct Frozen {
-    file: Box<dyn StorageBackend>,
+    file: Box<dyn OpenFile>,
     len: u64,
     files: Arc<dyn FileSystem>,
     /// The path of the spill file for preserved blocks.
@@ -29,14 +28,14 @@ struct State {
     /// A map from each preserved block's number to its block number in the spill file.
     kept: BTreeMap<u64, u64>,
     blocks: u64,
-    room: Option<Box<dyn StorageBackend>>,
+    room: Option<Box<dyn OpenFile>>,
     failed: Option<String>,
 }
 
 impl Frozen {
     /// Freezes a file's current state. It must not be written until the writers know of this view
     /// ([`super::disk::Unsynced::freeze`]).
-    pub(crate) fn new(file: Box<dyn StorageBackend>, files: Arc<dyn FileSystem>, spill: PathBuf) -> io::Result<Frozen> {
+    pub(crate) fn new(file: Box<dyn OpenFile>, files: Arc<dyn FileSystem>, spill: PathBuf) -> io::Result<Frozen> {
         let len = file.len()?;
         Ok(Frozen { file, len, files, spill, state: Mutex::default() })
     }
@@ -90,7 +89,7 @@ impl fmt::Debug for Frozen {
     }
 }
 
-impl StorageBackend for Frozen {
+impl OpenFile for Frozen {
     fn len(&self) -> io::Result<u64> {
         Ok(self.len)
     }
@@ -129,7 +128,7 @@ impl StorageBackend for Frozen {
 mod tests {
     use super::{super::files::LocalFiles, *};
 
-    fn frozen(blocks: u64) -> (tempfile::TempDir, Box<dyn StorageBackend>, Frozen) {
+    fn frozen(blocks: u64) -> (tempfile::TempDir, Box<dyn OpenFile>, Frozen) {
         let dir = tempfile::tempdir().expect("a folder");
         let path = dir.path().join("file");
         let file = LocalFiles.create(&path).expect("made");
@@ -141,7 +140,7 @@ mod tests {
         (dir, file, frozen)
     }
 
-    fn write(frozen: &Frozen, file: &dyn StorageBackend, range: Range<u64>) {
+    fn write(frozen: &Frozen, file: &dyn OpenFile, range: Range<u64>) {
         frozen.keep(range.clone());
         file.write(range.start, &vec![0xff; (range.end - range.start) as usize]).expect("written");
     }

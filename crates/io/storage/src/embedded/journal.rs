@@ -10,9 +10,9 @@
 use std::{io, path::Path};
 
 use bytes::Bytes;
-use redb::StorageBackend;
 
 use super::{
+    OpenFile,
     acknowledged::{ACKNOWLEDGED, Acknowledged},
     disk::io_failed,
     files::FileSystem,
@@ -48,11 +48,11 @@ pub(crate) struct Journal {
     /// Bytes written since the counter was last reset.
     since: usize,
     /// The file that notes the newest durable revision, unless it could not be created.
-    acknowledged: Option<Box<dyn StorageBackend>>,
+    acknowledged: Option<Box<dyn OpenFile>>,
 }
 
 struct Segment {
-    file: Box<dyn StorageBackend>,
+    file: Box<dyn OpenFile>,
     /// The newest revision that it holds.
     last: Revision,
 }
@@ -76,7 +76,7 @@ pub(crate) fn make(dir: &Path, files: &dyn FileSystem) -> Result<(), Error> {
 
 /// A journal's files as found on disk.
 pub(crate) struct Files {
-    files: [Box<dyn StorageBackend>; 2],
+    files: [Box<dyn OpenFile>; 2],
     contents: [Bytes; 2],
     store: u64,
 }
@@ -125,12 +125,7 @@ impl Files {
 
     /// Opens the note of acknowledged revisions, or creates it unless a valid one `exists`. A store that has a note has
     /// no blank segment.
-    pub(crate) fn open_note(
-        &self,
-        dir: &Path,
-        files: &dyn FileSystem,
-        exists: bool,
-    ) -> io::Result<Box<dyn StorageBackend>> {
+    pub(crate) fn open_note(&self, dir: &Path, files: &dyn FileSystem, exists: bool) -> io::Result<Box<dyn OpenFile>> {
         let path = dir.join(ACKNOWLEDGED);
         if exists {
             return files.open(&path);
@@ -150,7 +145,7 @@ impl Files {
         self,
         segment: u64,
         revision: Revision,
-        acknowledged: Option<Box<dyn StorageBackend>>,
+        acknowledged: Option<Box<dyn OpenFile>>,
     ) -> Journal {
         let [first, second] = self.files.map(|file| Segment { file, last: 0 });
         Journal {

@@ -7,11 +7,13 @@
 
 use std::{io, path::Path};
 
-use redb::{ReadableDatabase, StorageBackend};
+use redb::ReadableDatabase;
 
 use super::{
+    OpenFile,
     data_dir::read_state,
     disk::{failed, io_failed, sound},
+    engine_file::database_in,
     overlay::Overlay,
 };
 use crate::Error;
@@ -33,7 +35,7 @@ const PAGE: u32 = 4096;
 const REGION: u32 = 1 << 20;
 
 /// Returns whether a file is a closed database with the length that its header gives.
-pub(crate) fn is_closed_database(file: &dyn StorageBackend) -> io::Result<bool> {
+pub(crate) fn is_closed_database(file: &dyn OpenFile) -> io::Result<bool> {
     let (len, mut header) = (file.len()?, [0; HEADER]);
     if len < HEADER as u64 {
         return Ok(false);
@@ -49,7 +51,7 @@ pub(crate) fn is_closed_database(file: &dyn StorageBackend) -> io::Result<bool> 
 }
 
 /// Verifies every page of a closed database, and that it is a snapshot. Fails with [`Error::Corrupt`].
-pub(crate) fn verify(file: Box<dyn StorageBackend>, path: &Path) -> Result<(), Error> {
+pub(crate) fn verify(file: Box<dyn OpenFile>, path: &Path) -> Result<(), Error> {
     let tell = |error: io::Error| io_failed(&error, &path.display().to_string());
     let (len, mut header) = (file.len().map_err(tell)?, [0; HEADER]);
     file.read(0, &mut header).map_err(tell)?;
@@ -62,7 +64,7 @@ pub(crate) fn verify(file: Box<dyn StorageBackend>, path: &Path) -> Result<(), E
     let overlay = Overlay::new(file, len);
     overlay.write(0, &header).map_err(tell)?;
     let journal = sound("it is damaged", || {
-        let database = redb::Builder::new().set_cache_size(1 << 20).create_with_backend(overlay).map_err(failed)?;
+        let database = database_in(overlay, 1 << 20)?;
         Ok(read_state(&database.begin_read().map_err(failed)?)?.journal)
     })?;
     match journal {

@@ -16,6 +16,7 @@ mod defragment;
 mod delivery;
 mod disk;
 mod disk_space;
+mod engine_file;
 mod files;
 mod format;
 mod frame;
@@ -90,7 +91,7 @@ pub use self::{
     addition::Addition,
     damage::{DamagedValue, is_damaged},
     disk::silence_handled_panics,
-    files::{FileSystem, LocalFiles, UnsyncedFiles},
+    files::{FileSystem, LocalFiles, OpenFile, UnsyncedFiles},
     format::VERSION as STORE_FORMAT,
     multi_key::LogPart,
     repair::{LostWrites, MissingValues, Outcome, Repaired, repair},

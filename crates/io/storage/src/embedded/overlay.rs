@@ -6,13 +6,14 @@
 use std::{collections::BTreeMap, fmt, io};
 
 use parking_lot::Mutex;
-use redb::StorageBackend;
+
+use super::OpenFile;
 
 const BLOCK: u64 = 4096;
 
 /// An in-memory write overlay; see the module documentation.
 pub(crate) struct Overlay {
-    file: Box<dyn StorageBackend>,
+    file: Box<dyn OpenFile>,
     /// The length of the database within the file, in bytes.
     below: u64,
     state: Mutex<State>,
@@ -26,7 +27,7 @@ struct State {
 
 impl Overlay {
     /// Creates an overlay on the first `below` bytes of a file, a multiple of 4096.
-    pub(crate) fn new(file: Box<dyn StorageBackend>, below: u64) -> Overlay {
+    pub(crate) fn new(file: Box<dyn OpenFile>, below: u64) -> Overlay {
         Overlay { file, below, state: Mutex::new(State { len: below, written: BTreeMap::new() }) }
     }
 
@@ -45,7 +46,7 @@ impl fmt::Debug for Overlay {
     }
 }
 
-impl StorageBackend for Overlay {
+impl OpenFile for Overlay {
     fn len(&self) -> io::Result<u64> {
         Ok(self.state.lock().len)
     }

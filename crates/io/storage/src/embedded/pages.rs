@@ -9,8 +9,9 @@ use std::{
     ops::{Range, RangeInclusive},
 };
 
-use redb::StorageBackend;
 use twox_hash::XxHash3_128;
+
+use super::OpenFile;
 
 /// The size of the smallest page in bytes, to which all are aligned.
 pub(crate) const PAGE: usize = 4096;
@@ -212,12 +213,12 @@ pub(crate) type Visit<'a> = &'a mut dyn FnMut(Page, RangeInclusive<u64>);
 
 /// A database file.
 pub(crate) struct Pages {
-    file: Box<dyn StorageBackend>,
+    file: Box<dyn OpenFile>,
     pub(crate) len: u64,
 }
 
 impl Pages {
-    pub(crate) fn of(file: Box<dyn StorageBackend>) -> io::Result<Pages> {
+    pub(crate) fn of(file: Box<dyn OpenFile>) -> io::Result<Pages> {
         Ok(Pages { len: file.len()?, file })
     }
 
@@ -289,17 +290,18 @@ pub(crate) fn u64_at(bytes: &[u8], at: usize) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
-    use redb::backends::InMemoryBackend;
-
     use super::*;
+    use crate::embedded::{FileSystem as _, LocalFiles};
 
     #[test]
     fn branch_cannot_link_to_itself() {
         // Its key ends at byte 0, so the checksum would be that of no bytes.
-        let (file, link) = (InMemoryBackend::new(), Link { number: 0, sum: XxHash3_128::oneshot(&[]) });
+        let link = Link { number: 0, sum: XxHash3_128::oneshot(&[]) };
+        let dir = tempfile::tempdir().unwrap();
+        let file = LocalFiles.create(&dir.path().join("file")).unwrap();
         file.set_len(2 * PAGE as u64).unwrap();
         file.write(link.offset(), &[&[BRANCH, 0, 1, 0, 0, 0, 0, 0][..], &link.sum.to_le_bytes()].concat()).unwrap();
         let catalog = Tree { root: Some(link), widths: Widths::CATALOG, len: 0 };
-        assert!(Pages::of(Box::new(file)).unwrap().tables(catalog).unwrap().is_none());
+        assert!(Pages::of(file).unwrap().tables(catalog).unwrap().is_none());
     }
 }

@@ -9,10 +9,9 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use redb::StorageBackend;
 
 use super::{
-    Embedded, EmbeddedOptions,
+    Embedded, EmbeddedOptions, OpenFile,
     data_dir::Folder,
     files::{FileSystem, LocalFiles, open_to_read},
     overlay::Overlay,
@@ -54,11 +53,11 @@ impl OverlayFiles {
 }
 
 impl FileSystem for OverlayFiles {
-    fn open(&self, path: &Path) -> io::Result<Box<dyn StorageBackend>> {
+    fn open(&self, path: &Path) -> io::Result<Box<dyn OpenFile>> {
         Ok(Box::new(self.file(path)?))
     }
 
-    fn create(&self, path: &Path) -> io::Result<Box<dyn StorageBackend>> {
+    fn create(&self, path: &Path) -> io::Result<Box<dyn OpenFile>> {
         let file = OverlayFile::over(Path::new("/dev/null"))?;
         self.0.lock().insert(path.to_owned(), Some(file.clone()));
         Ok(Box::new(file))
@@ -66,7 +65,7 @@ impl FileSystem for OverlayFiles {
 
     fn len(&self, path: &Path) -> io::Result<Option<u64>> {
         match self.0.lock().get(path) {
-            Some(file) => file.as_ref().map(StorageBackend::len).transpose(),
+            Some(file) => file.as_ref().map(OpenFile::len).transpose(),
             None => LocalFiles.len(path),
         }
     }
@@ -115,7 +114,7 @@ impl OverlayFile {
     }
 }
 
-impl StorageBackend for OverlayFile {
+impl OpenFile for OverlayFile {
     fn len(&self) -> io::Result<u64> {
         self.0.len()
     }

@@ -12,9 +12,8 @@ use std::{
     },
 };
 
-use redb::StorageBackend;
-
 use super::{
+    OpenFile,
     disk::is_out_of_space,
     disk_space::{self, RESERVE, SPARED},
     files::FileSystem,
@@ -66,7 +65,7 @@ impl Reserve {
     }
 
     /// Opens a database file that draws on the reserve.
-    pub(crate) fn open_database_file(self: &Arc<Self>, path: &Path) -> io::Result<Box<dyn StorageBackend>> {
+    pub(crate) fn open_database_file(self: &Arc<Self>, path: &Path) -> io::Result<Box<dyn OpenFile>> {
         let file = self.files.open(path)?;
         Ok(Box::new(Borrower { len: AtomicU64::new(file.len()?), file, reserve: self.clone() }))
     }
@@ -93,7 +92,7 @@ impl Reserve {
 }
 
 struct Borrower {
-    file: Box<dyn StorageBackend>,
+    file: Box<dyn OpenFile>,
     /// The length that the engine has set. The file may be longer, which the engine accepts only when it opens it.
     len: AtomicU64,
     reserve: Arc<Reserve>,
@@ -105,7 +104,7 @@ impl fmt::Debug for Borrower {
     }
 }
 
-impl StorageBackend for Borrower {
+impl OpenFile for Borrower {
     fn len(&self) -> io::Result<u64> {
         Ok(self.len.load(Relaxed))
     }

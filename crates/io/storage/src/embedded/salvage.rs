@@ -16,10 +16,10 @@ use std::{
 };
 
 use bytes::Bytes;
-use redb::StorageBackend;
 
 use self::{database::Trees, revisions::Revisions};
 use super::{
+    OpenFile,
     acknowledged::Acknowledged,
     data_dir::{DATABASE, FIRST, FORMAT, Folder, check_version},
     disk::io_failed,
@@ -214,9 +214,9 @@ fn open(path: &Path) -> Result<Pages, Error> {
 
 /// A read-only file in which the blocks that the disk cannot read are zeros.
 #[derive(Debug)]
-struct BadBlocks(Box<dyn StorageBackend>);
+struct BadBlocks(Box<dyn OpenFile>);
 
-impl StorageBackend for BadBlocks {
+impl OpenFile for BadBlocks {
     fn len(&self) -> io::Result<u64> {
         self.0.len()
     }

@@ -9,6 +9,8 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use redb::ReadableTable as _;
+
 use super::{
     Embedded, Shared,
     batch::Batch,

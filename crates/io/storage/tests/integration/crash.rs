@@ -48,7 +48,7 @@ async fn load(store: Arc<Embedded>, caller: usize) {
     for key in store.range(Range { prefix: format!("/{caller}/"), ..Range::default() }).await.unwrap().items {
         held.insert(key.key.to_string(), key.mod_revision);
     }
-    for n in 0_usize.. {
+    for n in 0..usize::MAX {
         let key = format!("/{caller}/{}", n * 7 % 10);
         let value = format!("{}-{n}-{}", std::process::id(), "x".repeat(n * 131 % 3000));
         let answered = match held.get(&key) {

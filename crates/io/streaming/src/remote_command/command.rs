@@ -1,7 +1,5 @@
 //! The kubelet side of a remote command: its streams and their data.
 
-use std::convert::Infallible;
-
 use bytes::Bytes;
 use tokio::{
     sync::mpsc,
@@ -103,7 +101,7 @@ pub(super) async fn run(
             feed_sizes(streams.resize, inputs.sizes),
             keep_alive(connection),
         );
-        std::future::pending::<Infallible>().await
+        std::future::pending::<!>().await
     };
     tokio::select! {
         biased;

@@ -1,6 +1,6 @@
 //! Runs a client's WebSocket session.
 
-use std::{convert::Infallible, error::Error};
+use std::error::Error;
 
 use apimachinery::go_text::quote;
 use bytes::Bytes;
@@ -53,12 +53,12 @@ where
         let _ = timeout(LAST_WORDS, sink.close(NORMAL)).await;
         let _ = timeout(LAST_WORDS, gone.cancelled()).await;
         gone.cancel();
-        std::future::pending::<Infallible>().await
+        std::future::pending::<!>().await
     };
     let watching = async {
         idle.lasted(IDLE).await;
         gone.cancel();
-        std::future::pending::<Infallible>().await
+        std::future::pending::<!>().await
     };
     let outcome = tokio::select! {
         outcome = outcome => outcome,
@@ -118,8 +118,8 @@ async fn listen<R: AsyncRead + Unpin>(
     sizes: mpsc::Sender<super::channels::Size>,
     gone: &CancellationToken,
 ) {
-    let mut stdin = Some(stdin).filter(|_| options.stdin);
-    let mut sizes = Some(sizes).filter(|_| options.tty);
+    let mut stdin = options.stdin.then_some(stdin);
+    let mut sizes = options.tty.then_some(sizes);
     let (mut channels, mut sizes_read) = (Channels::default(), Sizes::default());
     let listening = async {
         while let Some(message) = reader.next().await {

@@ -1,7 +1,6 @@
 //! The baseline's process. It decodes nothing, and answers every request with the same bytes.
 
 use std::{
-    convert::Infallible,
     fs::{self, File},
     io::{self, Write as _},
     os::unix::fs::FileExt as _,
@@ -42,7 +41,7 @@ const JOURNAL_BYTES: usize = 4 << 20;
 /// The events that may wait for a watch before the writer does.
 const WATCH_QUEUE: usize = 1024;
 
-type Body = Either<Full<Bytes>, StreamBody<BoxStream<'static, Result<Frame<Bytes>, Infallible>>>>;
+type Body = Either<Full<Bytes>, StreamBody<BoxStream<'static, Result<Frame<Bytes>, !>>>>;
 
 /// What a request asks of the writer thread.
 enum Work {
@@ -63,7 +62,10 @@ pub(crate) async fn serve(operands: &[String]) -> Result<()> {
 
     let chain = vec![CertificateDer::from_pem_file(dir.join("server.crt"))?];
     let key = PrivateKeyDer::from_pem_file(dir.join("server.key"))?;
-    let mut tls = ServerConfig::builder().with_no_client_auth().with_single_cert(chain, key)?;
+    let mut tls = ServerConfig::builder_with_provider(rustls::crypto::aws_lc_rs::default_provider().into())
+        .with_safe_default_protocol_versions()?
+        .with_no_client_auth()
+        .with_single_cert(chain, key)?;
     tls.alpn_protocols = vec![b"h2".to_vec()];
     let acceptor = TlsAcceptor::from(Arc::new(tls));
     let listener = TcpListener::bind(("127.0.0.1", port.parse::<u16>()?)).await?;

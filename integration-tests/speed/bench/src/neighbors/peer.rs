@@ -1,6 +1,6 @@
 //! An HTTPS server that the API server calls: a webhook's replica or a kubelet.
 
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use anyhow::{Context as _, Result};
 use bytes::Bytes;
@@ -45,7 +45,10 @@ impl Peers {
         let authority = Authority::new("peers");
         let issued = authority.issue("peer", &[], &["hook.default.svc"]);
         let key = PrivateKeyDer::from_pem_slice(issued.key.as_bytes())?;
-        let mut tls = ServerConfig::builder().with_no_client_auth().with_single_cert(vec![issued.der().into()], key)?;
+        let mut tls = ServerConfig::builder_with_provider(rustls::crypto::aws_lc_rs::default_provider().into())
+            .with_safe_default_protocol_versions()?
+            .with_no_client_auth()
+            .with_single_cert(vec![issued.der().into()], key)?;
         tls.alpn_protocols = vec![protocol.into()];
         let acceptor = TlsAcceptor::from(Arc::new(tls));
         Ok(Peers { authority, addresses: Vec::new(), acceptor, handshake, listeners: JoinSet::new() })
@@ -56,7 +59,7 @@ impl Peers {
     where
         A: Fn(Request<Incoming>) -> F + Clone + Send + Sync + 'static,
         F: Future<Output = Result<Response<B>>> + Send + 'static,
-        B: Body<Data = Bytes, Error = Infallible> + Send + 'static,
+        B: Body<Data = Bytes, Error = !> + Send + 'static,
     {
         let address = address(u8::try_from(self.addresses.len() + 1)?);
         let listener = TcpListener::bind((address.as_str(), PORT)).await.context(NEEDS_NAMESPACE)?;

@@ -1,11 +1,8 @@
 //! An aggregated server that costs little and counts its connections. It has Go's limit of streams.
 
-use std::{
-    convert::Infallible,
-    sync::{
-        Arc,
-        atomic::{AtomicUsize, Ordering::Relaxed},
-    },
+use std::sync::{
+    Arc,
+    atomic::{AtomicUsize, Ordering::Relaxed},
 };
 
 use anyhow::Result;
@@ -45,8 +42,10 @@ impl Backend {
     pub(crate) fn start() -> Result<Self> {
         let own = rcgen::generate_simple_self_signed(["shop.default.svc".to_owned()])?;
         let key = PrivatePkcs8KeyDer::from(own.signing_key.serialize_der());
-        let mut tls =
-            ServerConfig::builder().with_no_client_auth().with_single_cert(vec![own.cert.der().clone()], key.into())?;
+        let mut tls = ServerConfig::builder_with_provider(rustls::crypto::aws_lc_rs::default_provider().into())
+            .with_safe_default_protocol_versions()?
+            .with_no_client_auth()
+            .with_single_cert(vec![own.cert.der().clone()], key.into())?;
         tls.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
         let (acceptor, socket) = (TlsAcceptor::from(Arc::new(tls)), TcpSocket::new_v4()?);
         socket.bind(([127, 0, 0, 1], 0).into())?;
@@ -70,7 +69,7 @@ async fn serve(acceptor: TlsAcceptor, stream: TcpStream) -> Result<()> {
     builder.serve_connection(stream, service_fn(answer)).await.map_err(anyhow::Error::from_boxed)
 }
 
-type Body = StreamBody<BoxStream<'static, Result<Frame<Bytes>, Infallible>>>;
+type Body = StreamBody<BoxStream<'static, Result<Frame<Bytes>, !>>>;
 
 async fn answer(request: Request<Incoming>) -> http::Result<Response<Body>> {
     let head = Response::builder().header(header::CONTENT_TYPE, "application/json");

@@ -47,10 +47,15 @@ impl WatchGate {
         let key = PrivateKeyDer::from_pem_file(directory.join("server.key"))?;
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_file(directory.join("ca.crt"))?)?;
-        let mut serving =
-            ServerConfig::builder().with_no_client_auth().with_single_cert(chain.clone(), key.clone_key())?;
+        let mut serving = ServerConfig::builder_with_provider(rustls::crypto::aws_lc_rs::default_provider().into())
+            .with_safe_default_protocol_versions()?
+            .with_no_client_auth()
+            .with_single_cert(chain.clone(), key.clone_key())?;
         serving.alpn_protocols = vec![b"h2".to_vec()];
-        let mut calling = ClientConfig::builder().with_root_certificates(roots).with_client_auth_cert(chain, key)?;
+        let mut calling = ClientConfig::builder_with_provider(rustls::crypto::aws_lc_rs::default_provider().into())
+            .with_safe_default_protocol_versions()?
+            .with_root_certificates(roots)
+            .with_client_auth_cert(chain, key)?;
         calling.alpn_protocols = vec![b"h2".to_vec()];
         let acceptor = TlsAcceptor::from(Arc::new(serving));
         let connector = TlsConnector::from(Arc::new(calling));

@@ -1,7 +1,6 @@
 //! The stock server, etcd, controller manager and scheduler. The kubelets are fakes inside the benchmark's process.
 
 use std::{
-    convert::Infallible,
     path::{Path, PathBuf},
     process::Command,
     sync::Arc,
@@ -75,7 +74,7 @@ impl Stock {
 }
 
 /// Does the least that kubelets can ask of a control plane: one watch for all nodes, and one write for each pod.
-async fn start_pods(kubelet: Arc<Client>, mut pods: Changes) -> Result<Infallible> {
+async fn start_pods(kubelet: Arc<Client>, mut pods: Changes) -> Result<!> {
     let (mut writes, mut number) = (JoinSet::new(), 0);
     loop {
         number += 1;

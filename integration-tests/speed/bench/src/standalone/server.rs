@@ -73,7 +73,10 @@ impl Standalone {
 
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_file(dir.join("data/pki/ca.crt"))?)?;
-        let tls = ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
+        let tls = ClientConfig::builder_with_provider(rustls::crypto::aws_lc_rs::default_provider().into())
+            .with_safe_default_protocol_versions()?
+            .with_root_certificates(roots)
+            .with_no_client_auth();
         let admin = Client::new(port, tls.clone(), "kubectl", Some("token"));
         Ok(Standalone { process, serving, ready, admin, port, tls, directory })
     }

@@ -83,7 +83,12 @@ async fn answer(request: http::Request<Incoming>) -> Result<http::Response<Strin
 fn serve(listener: TcpListener, serving: &WebhookServing) {
     let certificate = CertificateDer::from_pem_slice(serving.certificate().as_bytes()).expect("a certificate");
     let key = PrivateKeyDer::from_pem_file(serving.directory().join("tls.key")).expect("a key");
-    let tls = ServerConfig::builder().with_no_client_auth().with_single_cert(vec![certificate], key).expect("a pair");
+    let tls = ServerConfig::builder_with_provider(rustls::crypto::aws_lc_rs::default_provider().into())
+        .with_safe_default_protocol_versions()
+        .expect("the default versions")
+        .with_no_client_auth()
+        .with_single_cert(vec![certificate], key)
+        .expect("a pair");
     let acceptor = TlsAcceptor::from(Arc::new(tls));
     tokio::spawn(async move {
         while let Ok((tcp, _)) = listener.accept().await {

@@ -1,6 +1,6 @@
 //! The log of a container on a simulated node: a local program's output, or one line which says that there is none.
 
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use apimachinery::{
     Value,
@@ -50,7 +50,7 @@ pub(super) fn body(pods: &Arc<Lister>, pod: &Value, container: &str, options: &O
         return Ok(Body::full(first));
     }
     let later = stream::unfold(reader, |mut reader| async move { Some((reader.more().await?, reader)) });
-    Ok(Body::stream(stream::iter([first]).chain(later).map(Ok::<_, Infallible>)))
+    Ok(Body::stream(stream::iter([first]).chain(later).map(Ok::<_, !>)))
 }
 
 fn status_of<'a>(pod: &'a Value, container: &str) -> &'a Value {

@@ -56,7 +56,7 @@ impl Tag {
             out.push(b' ');
             out.extend_from_slice(&key);
             out.extend_from_slice(b"=\"");
-            let rewritten = Some(value).filter(|_| is_url).and_then(|value| String::from_utf8(unescape(value)).ok());
+            let rewritten = is_url.then_some(value).and_then(|value| String::from_utf8(unescape(value)).ok());
             match rewritten.as_deref().and_then(rewrite) {
                 Some(url) => url.bytes().for_each(|byte| escape(byte, out)),
                 None => copy(value, out),

@@ -1,7 +1,5 @@
 //! The envelope: `k8s\0` followed by a runtime.Unknown that identifies the type of the enclosed message.
 
-use std::convert::Infallible;
-
 use super::{
     ProtoError,
     wire::{BYTES, Reader, key, put_bytes, put_message},
@@ -97,7 +95,7 @@ pub(super) fn enveloped(api_version: &str, kind: &str, parts: &[&[u8]]) -> Vec<u
     let mut out = Vec::with_capacity(len + api_version.len() + kind.len() + 24);
     let Ok(()) = wrap(&mut out, api_version, kind, |out| {
         parts.iter().for_each(|part| out.extend_from_slice(part));
-        Ok::<_, Infallible>(())
+        Ok::<_, !>(())
     });
     out
 }

@@ -106,9 +106,10 @@ fn read<T>(bytes: &[u8], decode: impl Fn(&Source<'_>) -> Result<T, YamlError>) -
 fn further_content<'a>(parser: &mut Parser<'a, Lenient<'a>>) -> Option<usize> {
     loop {
         match parser.next_event()? {
-            Ok((Event::StreamEnd, _)) => return None,
-            Ok((Event::DocumentStart(..) | Event::DocumentEnd, _)) => {}
-            Ok((Event::Scalar(text, ScalarStyle::Plain, ..), _)) if resolve(&text) == Scalar::Null => {}
+            Ok((Event::StreamEnd { .. }, _)) => return None,
+            Ok((Event::DocumentStart { .. } | Event::DocumentEnd { .. }, _)) => {}
+            Ok((Event::Scalar { value: text, style: ScalarStyle::Plain { .. }, .. }, _))
+                if resolve(&text) == Scalar::Null => {}
             Ok((_, span)) => return Some(span.start.line()),
             Err(error) => return Some(error.marker().line()),
         }
@@ -192,7 +193,7 @@ impl<'a> Decoder<'a> {
         while let Some(event) = parser.next_event() {
             let (event, span) =
                 event.map_err(|e| YamlError::from_scan(&e, &self.source.text, self.flow.last().copied().flatten()))?;
-            if matches!(event, Event::DocumentEnd | Event::StreamEnd) {
+            if matches!(event, Event::DocumentEnd { .. } | Event::StreamEnd { .. }) {
                 break;
             }
             self.event(event, span);
@@ -208,31 +209,31 @@ impl<'a> Decoder<'a> {
         let line = span.start.line();
         self.line = line;
         match event {
-            Event::Scalar(text, style, anchor, tag) => {
+            Event::Scalar { value: text, style, anchor_id: anchor, tag, .. } => {
                 self.nodes += 1;
                 let text = reread(self.source, &text, style, span).map_or(text, Cow::Owned);
-                if style == ScalarStyle::Plain {
+                if matches!(style, ScalarStyle::Plain { .. }) {
                     self.check_indicator(&text, anchor != 0 || tag.is_some());
                 }
                 let scalar = self.scalar(&text, style, tag.as_deref());
-                let merge = style == ScalarStyle::Plain && tag.is_none() && text == "<<";
+                let merge = matches!(style, ScalarStyle::Plain { .. }) && tag.is_none() && text == "<<";
                 self.add_scalar((scalar, &text), merge, anchor, line);
             }
-            Event::SequenceStart(style, anchor, _) => {
+            Event::SequenceStart { style, anchor_id: anchor, .. } => {
                 self.flow.push((style == StructureStyle::Flow).then_some('['));
                 self.begin(anchor, Open::List { items: Vec::new(), anchor, size: Size::default(), line });
             }
-            Event::MappingStart(style, anchor, _) => {
+            Event::MappingStart { style, anchor_id: anchor, .. } => {
                 self.flow.push((style == StructureStyle::Flow).then_some('{'));
                 let (entries, seen) = (Vec::new(), HashSet::new());
                 self.begin(anchor, Open::Mapping { entries, key: None, anchor, size: Size::default(), seen, line });
             }
-            Event::SequenceEnd | Event::MappingEnd => {
+            Event::SequenceEnd { .. } | Event::MappingEnd { .. } => {
                 self.flow.pop();
                 self.end();
             }
-            Event::Alias(id) => self.alias(id, span, line),
-            Event::UnresolvedAlias(name) => {
+            Event::Alias { anchor_id: id, .. } => self.alias(id, span, line),
+            Event::UnresolvedAlias { name, .. } => {
                 self.fail(|| format!("unknown anchor '{name}' referenced"));
                 self.add(Value::Null, Size { nodes: 1, ..Size::default() }, line);
             }
@@ -264,7 +265,7 @@ impl<'a> Decoder<'a> {
     /// Resolves a scalar from its style, tag and content.
     fn scalar(&mut self, text: &str, style: ScalarStyle, tag: Option<&Tag>) -> Scalar {
         let tag: Cow<'_, str> = match tag {
-            None if style == ScalarStyle::Plain => return resolve(text),
+            None if matches!(style, ScalarStyle::Plain { .. }) => return resolve(text),
             None => return Scalar::Text(text.into()),
             Some(tag) => format!("{}{}", tag.handle(), tag.suffix()).into(),
         };

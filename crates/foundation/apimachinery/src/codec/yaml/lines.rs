@@ -23,13 +23,13 @@ pub(crate) fn lines(source: &str) -> HashMap<String, usize> {
     let mut parser = parser(source);
     while let Some(Ok((event, span))) = parser.next_event() {
         let key = match &event {
-            Event::Scalar(text, ..) => text.as_ref(),
-            Event::Alias(_) | Event::SequenceStart(..) | Event::MappingStart(..) => "",
-            Event::SequenceEnd | Event::MappingEnd => {
+            Event::Scalar { value: text, .. } => text.as_ref(),
+            Event::Alias { .. } | Event::SequenceStart { .. } | Event::MappingStart { .. } => "",
+            Event::SequenceEnd { .. } | Event::MappingEnd { .. } => {
                 open.pop();
                 continue;
             }
-            Event::DocumentEnd | Event::StreamEnd => break,
+            Event::DocumentEnd { .. } | Event::StreamEnd { .. } => break,
             _ => continue,
         };
         let mut place = |mut path: String| {
@@ -51,8 +51,8 @@ pub(crate) fn lines(source: &str) -> HashMap<String, usize> {
             }),
         };
         match event {
-            Event::SequenceStart(..) => open.push(Open::List(path, 0)),
-            Event::MappingStart(..) => open.push(Open::Mapping(path, None)),
+            Event::SequenceStart { .. } => open.push(Open::List(path, 0)),
+            Event::MappingStart { .. } => open.push(Open::Mapping(path, None)),
             _ => {}
         }
     }

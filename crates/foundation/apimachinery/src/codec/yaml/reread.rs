@@ -10,31 +10,31 @@ use super::{
 
 /// Returns a scalar's text, unless it is `parsed`.
 pub(super) fn reread(source: &Source<'_>, parsed: &str, style: ScalarStyle, span: Span) -> Option<String> {
-    if !source.has_separators() && style != ScalarStyle::DoubleQuoted {
+    if !source.has_separators() && !matches!(style, ScalarStyle::DoubleQuoted { .. }) {
         return None;
     }
     let range = span.byte_range().filter(|range| range.start <= range.end)?;
     let has_separator = || !source.separators(&range).is_empty();
     match style {
-        ScalarStyle::Literal | ScalarStyle::Folded => {
+        ScalarStyle::Literal { .. } | ScalarStyle::Folded { .. } => {
             // The span lacks the empty lines after the header.
             let start = if parsed.chars().all(is_space) { range.end } else { range.start };
             let range = source.text[..start].trim_end_matches(is_space).len()..range.end;
             (!source.separators(&range).is_empty()).then(|| block(&source.written(&range), parsed))
         }
         // An omitted node has the span of another token.
-        ScalarStyle::Plain if parsed.contains(is_space) && has_separator() => {
+        ScalarStyle::Plain { .. } if parsed.contains(is_space) && has_separator() => {
             Some(flow(&source.written(&range), false))
         }
-        ScalarStyle::SingleQuoted if has_separator() => {
+        ScalarStyle::SingleQuoted { .. } if has_separator() => {
             Some(flow(source.written(&range).strip_prefix('\'')?.strip_suffix('\'')?, false).replace("''", "'"))
         }
-        ScalarStyle::DoubleQuoted
+        ScalarStyle::DoubleQuoted { .. }
             if has_separator() || parsed.contains('"') && source.text[range.clone()].contains("\\'") =>
         {
             let line = flow(&source.written(&range), true);
             parser(&line).map_while(Result::ok).find_map(|(event, _)| match event {
-                Event::Scalar(text, ..) => Some(text.into_owned()),
+                Event::Scalar { value: text, .. } => Some(text.into_owned()),
                 _ => None,
             })
         }

@@ -85,10 +85,10 @@ impl<'a> Source<'a> {
             let from = if depth > 0 { spaced.as_str() } else { &*self.text };
             text.push_str(from.get(text.len()..span.start.byte_offset()?).unwrap_or_default());
             match event {
-                Event::SequenceStart(style, ..) | Event::MappingStart(style, ..) => {
+                Event::SequenceStart { style, .. } | Event::MappingStart { style, .. } => {
                     depth += usize::from(depth > 0 || style == StructureStyle::Flow);
                 }
-                Event::SequenceEnd | Event::MappingEnd => depth = depth.saturating_sub(1),
+                Event::SequenceEnd { .. } | Event::MappingEnd { .. } => depth = depth.saturating_sub(1),
                 _ => {}
             }
         }

@@ -9,7 +9,6 @@ use std::{
 
 use aws_lc_rs::digest::{Context, SHA256, SHA256_OUTPUT_LEN};
 use bytes::Bytes;
-use redb::StorageBackend;
 
 use super::{
     PIECE,
@@ -20,6 +19,7 @@ use super::{
 use crate::{
     Error, KeyValue, Revision,
     embedded::{
+        OpenFile,
         data_dir::load,
         disk::io_failed,
         files,
@@ -94,7 +94,7 @@ impl Saved {
     /// Opens a snapshot or the snapshot in a backup, and verifies its checksum, or those of its pages.
     pub(crate) fn verified(path: &Path) -> Result<Saved, Error> {
         let tell = |error: io::Error| io_failed(&error, &path.display().to_string());
-        let file: Arc<dyn StorageBackend> = files::open_to_read(path).map_err(tell)?.into();
+        let file: Arc<dyn OpenFile> = files::open_to_read(path).map_err(tell)?.into();
         let range = locate(&*file).map_err(tell)?.ok_or_else(|| {
             Error::Corrupt("the file is a backup, but it is truncated or its snapshot is missing".into())
         })?;
@@ -183,7 +183,7 @@ impl Saved {
 }
 
 /// Returns the bytes of a file that should be a snapshot: all, unless it is a backup. `None` is a backup without one.
-fn locate(file: &dyn StorageBackend) -> io::Result<Option<Range<u64>>> {
+fn locate(file: &dyn OpenFile) -> io::Result<Option<Range<u64>>> {
     let (len, mut header, mut at) = (file.len()?, tar::Header::new_old(), 0);
     while at + BLOCK as u64 <= len {
         file.read(at, header.as_mut_bytes())?;
@@ -241,12 +241,12 @@ impl Content {
 /// A read-only range of a file.
 #[derive(Clone, Debug)]
 pub(super) struct Part {
-    file: Arc<dyn StorageBackend>,
+    file: Arc<dyn OpenFile>,
     pub(super) range: Range<u64>,
 }
 
 impl Part {
-    pub(super) fn new(file: Arc<dyn StorageBackend>, range: Range<u64>) -> Part {
+    pub(super) fn new(file: Arc<dyn OpenFile>, range: Range<u64>) -> Part {
         Part { file, range }
     }
 
@@ -266,7 +266,7 @@ impl Part {
     }
 }
 
-impl StorageBackend for Part {
+impl OpenFile for Part {
     fn len(&self) -> io::Result<u64> {
         Ok(self.size())
     }

@@ -1,14 +1,16 @@
 //! Reads the rows of a database and writes them to another. A damaged value is a row like any other.
 
 use bytes::Bytes;
-use redb::{Database, Durability, ReadOnlyTable, ReadTransaction, ReadableDatabase, ReadableTable, StorageBackend};
+use redb::{Database, Durability, ReadOnlyTable, ReadTransaction, ReadableDatabase, ReadableTable};
 
 use super::stream::State;
 use crate::{
     Error, Revision,
     embedded::{
+        OpenFile,
         data_dir::in_table,
         disk::{close, failed, sound},
+        engine_file::database_in,
         format::{LOG, Record, STATE, SUM, VALUES, encode_value, value_sum},
         overlay::Overlay,
         read::{Values, View},
@@ -38,9 +40,9 @@ pub(super) struct Unmodified(Option<Database>);
 
 impl Unmodified {
     /// Opens the first `len` bytes of a file. `name` stands for it in errors.
-    pub(super) fn open(file: Box<dyn StorageBackend>, len: u64, name: &str) -> Result<Unmodified, Error> {
+    pub(super) fn open(file: Box<dyn OpenFile>, len: u64, name: &str) -> Result<Unmodified, Error> {
         let overlay = Overlay::new(file, len);
-        let open = || redb::Builder::new().set_cache_size(1 << 20).create_with_backend(overlay).map_err(failed);
+        let open = || database_in(overlay, 1 << 20);
         sound(name, open).map(|database| Unmodified(Some(database)))
     }
 

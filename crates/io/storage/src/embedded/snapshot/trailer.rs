@@ -49,8 +49,8 @@ impl Trailer {
         let head = [MAGIC, form].concat();
         block[..head.len()].copy_from_slice(&head);
         let numbers = [self.body, self.revision, u64::from(VERSION), uncompressed];
-        for (number, place) in numbers.iter().zip(block[NUMBERS..].chunks_exact_mut(8)) {
-            place.copy_from_slice(&number.to_le_bytes());
+        for (number, place) in numbers.iter().zip(block[NUMBERS..].as_chunks_mut().0) {
+            *place = number.to_le_bytes();
         }
         let sum = crc32fast::hash(&block[..BLOCK - 4]);
         block[BLOCK - 4..].copy_from_slice(&sum.to_le_bytes());

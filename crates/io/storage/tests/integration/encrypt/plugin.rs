@@ -2,7 +2,6 @@
 
 use std::{
     collections::HashMap,
-    convert::Infallible,
     future::Future,
     path::Path,
     pin::Pin,
@@ -163,7 +162,7 @@ type Answered<T> = Pin<Box<dyn Future<Output = Result<Response<T>, Status>> + Se
 async fn answer(
     state: Arc<Mutex<State>>,
     request: http::Request<hyper::body::Incoming>,
-) -> Result<http::Response<Body>, Infallible> {
+) -> Result<http::Response<Body>, !> {
     let request = request.map(Body::new);
     assert!(request.headers().contains_key("grpc-timeout") && request.uri().host() == Some("localhost"));
     let (service, method) = request.uri().path().rsplit_once('/').map(|(s, m)| (s.to_owned(), m.to_owned())).unwrap();

@@ -15,8 +15,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use redb::StorageBackend;
-use storage::embedded::{FileSystem, LocalFiles};
+use storage::embedded::{FileSystem, LocalFiles, OpenFile};
 
 /// The disk's atomic write unit, and the unit the OS writes back when any part of it changes.
 const SECTOR: usize = 512;
@@ -127,7 +126,7 @@ pub(crate) struct FaultyFiles {
 #[derive(Debug)]
 struct Faulty {
     name: String,
-    disk: Box<dyn StorageBackend>,
+    disk: Box<dyn OpenFile>,
     /// A second handle to the file, for undoing lost writes.
     file: Arc<File>,
     inode: u64,
@@ -248,7 +247,7 @@ fn nothing() -> io::Result<()> {
 }
 
 impl FaultyFiles {
-    fn handle(&self, path: &Path, disk: Box<dyn StorageBackend>) -> io::Result<Box<dyn StorageBackend>> {
+    fn handle(&self, path: &Path, disk: Box<dyn OpenFile>) -> io::Result<Box<dyn OpenFile>> {
         let file = Arc::new(OpenOptions::new().read(true).write(true).open(path)?);
         let inode = file.metadata()?.ino();
         Ok(Box::new(Faulty { name: name_of(path), disk, file, inode, plan: self.plan.clone() }))
@@ -270,11 +269,11 @@ impl FaultyFiles {
 }
 
 impl FileSystem for FaultyFiles {
-    fn open(&self, path: &Path) -> io::Result<Box<dyn StorageBackend>> {
+    fn open(&self, path: &Path) -> io::Result<Box<dyn OpenFile>> {
         self.call("open", path, false, || self.handle(path, LocalFiles.open(path)?))
     }
 
-    fn create(&self, path: &Path) -> io::Result<Box<dyn StorageBackend>> {
+    fn create(&self, path: &Path) -> io::Result<Box<dyn OpenFile>> {
         self.call("create", path, true, || {
             let before = self.keep(path)?;
             // Use a new file, so that the previous one can be restored intact.
@@ -364,7 +363,7 @@ impl Faulty {
     }
 }
 
-impl StorageBackend for Faulty {
+impl OpenFile for Faulty {
     fn len(&self) -> io::Result<u64> {
         self.disk.len()
     }

@@ -12,12 +12,11 @@ use std::{
 use aws_lc_rs::digest::{SHA256, digest};
 use bytes::Bytes;
 use proptest::prelude::*;
-use redb::StorageBackend;
 use storage::{
     Error, Expect, Range, Store,
     conformance::{Recorder, create},
     embedded::{
-        Embedded, EmbeddedOptions, FileSystem, Restored, UnsyncedFiles, is_damaged, repair, restore_into,
+        Embedded, EmbeddedOptions, FileSystem, OpenFile, Restored, UnsyncedFiles, is_damaged, repair, restore_into,
         salvage_snapshot, scan_snapshot, verify,
     },
 };
@@ -31,10 +30,10 @@ impl FileSystem for Cloning {
     fn share(&self, from: &Path, to: &Path) -> io::Result<bool> {
         fs::copy(from, to).map(|_| true)
     }
-    fn open(&self, path: &Path) -> io::Result<Box<dyn StorageBackend>> {
+    fn open(&self, path: &Path) -> io::Result<Box<dyn OpenFile>> {
         UnsyncedFiles.open(path)
     }
-    fn create(&self, path: &Path) -> io::Result<Box<dyn StorageBackend>> {
+    fn create(&self, path: &Path) -> io::Result<Box<dyn OpenFile>> {
         UnsyncedFiles.create(path)
     }
     fn len(&self, path: &Path) -> io::Result<Option<u64>> {
