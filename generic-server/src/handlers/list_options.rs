@@ -137,17 +137,6 @@ impl Selection {
         });
         fields && (self.labels.is_everything() || self.labels.matches_with(label))
     }
-
-    /// Returns the position and value of a pinned selectable field, from `preferred` if possible.
-    pub(super) fn pinned_field(&self, preferred: &[usize]) -> Option<(usize, &str)> {
-        let pinned = || {
-            self.fields.iter().filter_map(|(place, value, equal)| match place {
-                Place::Field(i) if *equal => Some((*i, value.as_str())),
-                _ => None,
-            })
-        };
-        pinned().find(|(i, _)| preferred.contains(i)).or_else(|| pinned().next())
-    }
 }
 
 impl Filter for Selection {

@@ -96,7 +96,7 @@ pub(super) async fn serve(mut target: Target) -> Result<Response, Status> {
         let scope = match watch.scope {
             Scope::Object { .. } => "resource",
             Scope::Namespace(_) => "namespace",
-            Scope::All | Scope::Field { .. } => "cluster",
+            Scope::All => "cluster",
         };
         (begun, scope)
     });
@@ -193,10 +193,7 @@ fn scope(target: &Target, options: &ListOptions) -> Scope {
             Scope::Object { namespace, name: Str::from(name) }
         }
         (_, Some(namespace)) => Scope::Namespace(namespace),
-        (_, None) => match options.selection.pinned_field(&target.registry.indexed_fields()) {
-            Some((field, value)) => Scope::Field { field, value: value.into() },
-            None => Scope::All,
-        },
+        (_, None) => Scope::All,
     }
 }
 

@@ -8,8 +8,8 @@ use stats_alloc::{INSTRUMENTED_SYSTEM, StatsAlloc};
 use storage::{
     Expect, Memory, Revision, Store,
     cache::{
-        Cache, CacheEntry, CacheOptions, Decode, DecodeError, Decoded, Everything, FormId, ReadAt, Scope, Start,
-        WatchOptions, WindowLimits, memory_by_part,
+        Cache, CacheEntry, CacheOptions, Decode, DecodeError, Decoded, Everything, Filter, FormId, ReadAt, Scope,
+        Start, Term, WatchOptions, WindowLimits, memory_by_part,
     },
     embedded::{Embedded, EmbeddedOptions},
 };
@@ -139,13 +139,13 @@ async fn weigh_idle_watches() {
     let before = in_use();
     let mut tasks = Vec::new();
     for i in 0..count {
-        let scope = match scopes.get(i % 3) {
-            Some(scope) => scope.clone(),
-            None => Scope::Field { field: 2, value: format!("node-{i}").into() },
+        let (scope, filter): (_, Arc<dyn Filter>) = match scopes.get(i % 3) {
+            Some(scope) => (scope.clone(), Arc::new(Everything)),
+            None => (Scope::All, Arc::new(Term::Field(2, format!("node-{i}").into()))),
         };
         let options = WatchOptions {
             scope,
-            filter: Arc::new(Everything),
+            filter,
             bookmarks: true,
             initial_events_end: true,
             timeout: Some(std::time::Duration::from_secs(1800)),

@@ -42,7 +42,7 @@ pub trait Filter: Send + Sync + 'static {
     /// Returns whether the object is selected.
     fn matches(&self, object: &Object) -> bool;
 
-    /// Returns terms that all selected objects satisfy, for index lookups.
+    /// Returns terms that all selected objects satisfy. They find objects in an index, and spare a watcher other changes.
     fn terms(&self) -> Vec<Term> {
         Vec::new()
     }
@@ -54,6 +54,16 @@ pub struct Everything;
 impl Filter for Everything {
     fn matches(&self, _: &Object) -> bool {
         true
+    }
+}
+
+impl Filter for Term {
+    fn matches(&self, object: &Object) -> bool {
+        self.holds(object)
+    }
+
+    fn terms(&self) -> Vec<Term> {
+        vec![self.clone()]
     }
 }
 

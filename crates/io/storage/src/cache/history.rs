@@ -76,7 +76,8 @@ impl Chunk {
     fn candidates(&self, scope: &Scope) -> &[Arc<Change>] {
         match scope {
             Scope::All => &self.changes,
-            Scope::Field(field, _) if !self.fields.contains(field) => &self.changes,
+            Scope::Term(parent, _) if !parent.is_empty() => self.candidates(&Scope::Parent(parent.clone())),
+            Scope::Term(_, term) if !term.is_among(&self.fields) => &self.changes,
             scope => self.by_scope.get(scope).map_or(&[], Vec::as_slice),
         }
     }

@@ -15,7 +15,7 @@ use imbl::OrdSet;
 use super::object::Object;
 
 /// A selector's equality constraint, which an index may be able to resolve.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Term {
     /// The selectable field at this index has this value.
     Field(usize, Str),
@@ -27,9 +27,14 @@ impl Term {
     /// Returns whether an object satisfies the term.
     pub fn holds(&self, object: &Object) -> bool {
         match self {
-            Term::Field(field, value) => object.fields().get(*field) == Some(value.as_str()),
+            Term::Field(field, value) => object.field(*field) == value,
             Term::Label(key, value) => object.labels().get(key) == Some(value.as_str()),
         }
+    }
+
+    /// Returns whether the term is about one of these fields.
+    pub(super) fn is_among(&self, fields: &[usize]) -> bool {
+        matches!(self, Term::Field(field, _) if fields.contains(field))
     }
 
     fn hash(&self) -> u64 {

@@ -35,6 +35,7 @@ mod reflector;
 mod snapshot;
 mod sync;
 mod synced;
+mod term_map;
 mod text;
 mod unsent;
 mod waits;

@@ -35,7 +35,7 @@ const RETRIES: u32 = 3;
 /// How long before the deadline the last bookmark is sent (same as upstream).
 const BEFORE_THE_END: Duration = Duration::from_secs(2);
 
-/// The part of a resource that a watch covers. Changes outside the scope do not wake the watcher.
+/// The part of a resource that a watch covers. Changes outside it, or outside a term of the filter, do not wake the watcher.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Scope {
     /// The whole resource.
@@ -48,13 +48,6 @@ pub enum Scope {
         namespace: Option<Str>,
         /// Its name.
         name: Str,
-    },
-    /// Objects whose selectable field at index `field` has this value. Useful if the field is indexed.
-    Field {
-        /// Position in [`super::Decoded::fields`].
-        field: usize,
-        /// The value.
-        value: Str,
     },
 }
 
@@ -142,7 +135,7 @@ impl Cache {
     /// the watch is silent until then, unless a remote store has not reached it either.
     #[boxed::future]
     pub async fn watch(self: &Arc<Self>, start: Start, options: WatchOptions) -> Result<Watcher, CacheError> {
-        let scope = self.window_scope(options.scope);
+        let scope = self.window_scope(options.scope, options.filter.terms());
         let (snapshot, after, seat, epoch) = self.take_seat(start, scope).await?;
         self.shared.counters.watchers.add(1);
         let has_initial = matches!(start, Start::Initial(_));
@@ -235,16 +228,23 @@ impl Cache {
         }
     }
 
-    fn window_scope(&self, scope: Scope) -> window::Scope {
+    fn window_scope(&self, scope: Scope, terms: Vec<Term>) -> window::Scope {
         let prefix = &self.shared.prefix;
+        // The first of the indexed fields, or else the first term.
+        let term = terms.into_iter().min_by_key(|term| !term.is_among(&self.shared.options.indexed));
         match scope {
-            Scope::All => window::Scope::All,
-            Scope::Namespace(namespace) => window::Scope::Parent(format!("{prefix}{namespace}/").into()),
+            Scope::All => term.map_or(window::Scope::All, window::Scope::anywhere),
+            Scope::Namespace(namespace) => {
+                let parent = format!("{prefix}{namespace}/").into();
+                match term {
+                    Some(term) => window::Scope::Term(parent, term),
+                    None => window::Scope::Parent(parent),
+                }
+            }
             Scope::Object { namespace: Some(namespace), name } => {
                 window::Scope::Key(format!("{prefix}{namespace}/{name}").into())
             }
             Scope::Object { namespace: None, name } => window::Scope::Key(format!("{prefix}{name}").into()),
-            Scope::Field { field, value } => window::Scope::Field(field, value),
         }
     }
 }
@@ -332,12 +332,7 @@ impl Watcher {
             return None;
         }
         self.last = self.last.max(change.revision);
-        let (kind, object) = match &self.seat.log.scope {
-            // The log includes changes both to and from the field value.
-            window::Scope::Field(field, value) => change
-                .seen_by(|object| object.fields().get(*field) == Some(value.as_str()) && self.filter.matches(object)),
-            _ => change.seen_by(|object| self.filter.matches(object)),
-        }?;
+        let (kind, object) = change.seen_by(|object| self.filter.matches(object))?;
         if let Some(latencies) = self.cache.latencies().filter(|_| change.revision > self.begun_at) {
             latencies.dispatches.observe(change.at.elapsed());
         }
@@ -454,18 +449,14 @@ enum More {
 
 /// Returns the objects of a watch's initial events, in key order.
 async fn select(snapshot: &Snapshot, scope: &window::Scope, filter: &dyn Filter) -> Vec<Arc<Object>> {
-    let mut terms = filter.terms();
+    let terms = filter.terms();
     let prefix = match scope {
         window::Scope::Key(key) => {
             let object = snapshot.get(key).and_then(CacheEntry::object);
             return object.into_iter().filter(|o| filter.matches(o)).cloned().collect();
         }
-        window::Scope::Parent(parent) => parent,
+        window::Scope::Parent(parent) | window::Scope::Term(parent, _) => parent,
         window::Scope::All => "",
-        window::Scope::Field(field, value) => {
-            terms.push(Term::Field(*field, value.clone()));
-            ""
-        }
     };
     if let Some(found) = snapshot.by_terms(&terms, prefix, None) {
         let selected = found.into_iter().filter(|o| terms.iter().all(|term| term.holds(o)) && filter.matches(o));

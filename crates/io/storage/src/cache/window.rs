@@ -1,6 +1,6 @@
 //! The window: recent changes in order, shared by all watchers.
 //!
-//! A watcher holds a position, not a queue. Watchers of one key, namespace or indexed field value read a side log of
+//! A watcher holds a position, not a queue. Watchers of one key, namespace, field value or label read a side log of
 //! only those changes, so other changes neither wake them nor make them fall behind. A side log exists only while it
 //! has readers.
 
@@ -11,14 +11,15 @@ use std::{
     time::{Duration, Instant},
 };
 
-use apimachinery::Str;
 use platform::capacity;
 
 use super::{
     budget::{self, Share},
     change::Change,
+    index::Term,
     object::CacheEntry,
     sync::{AtomicUsize, Ordering, RwLock},
+    term_map::TermMap,
     unsent,
     wakers::WaitList,
 };
@@ -62,8 +63,8 @@ pub(super) enum Scope {
     /// Keys directly below this prefix, which ends in `/`.
     Parent(Arc<str>),
     Key(Arc<str>),
-    /// The indexed field has this value before or after the change.
-    Field(usize, Str),
+    /// The term holds before or after the change, and the key is directly below the prefix, unless that is empty.
+    Term(Arc<str>, Term),
 }
 
 impl Scope {
@@ -73,19 +74,27 @@ impl Scope {
             Scope::All => true,
             Scope::Parent(parent) => parent_of(key) == &**parent,
             Scope::Key(k) => key == &**k,
-            Scope::Field(field, value) => {
-                entry.and_then(CacheEntry::object).is_some_and(|o| o.fields().get(*field) == Some(value.as_str()))
+            Scope::Term(parent, term) => {
+                (parent.is_empty() || parent_of(key) == &**parent)
+                    && entry.and_then(CacheEntry::object).is_some_and(|object| term.holds(object))
             }
         }
     }
 
-    /// Returns the scopes that admit a change, each once, other than [`Scope::All`] and those of other fields.
+    /// Returns the scope of a term in all namespaces.
+    pub(super) fn anywhere(term: Term) -> Self {
+        Scope::Term(Arc::default(), term)
+    }
+
+    /// Returns the scopes of a change's key, its parent and these fields, each once.
     pub(super) fn all_of(change: &Change, fields: &[usize]) -> Vec<Scope> {
         let mut scopes = vec![Scope::Parent(parent_of(&change.key).into()), Scope::Key(change.key.clone())];
         for object in [&change.previous, &change.current].into_iter().flatten().filter_map(CacheEntry::object) {
             for field in fields {
-                let scope = object.fields().get(*field).map(|value| Scope::Field(*field, value.into()));
-                scopes.extend(scope.filter(|scope| !scopes.contains(scope)));
+                let scope = Scope::anywhere(Term::Field(*field, object.field(*field).into()));
+                if !scopes.contains(&scope) {
+                    scopes.push(scope);
+                }
             }
         }
         scopes
@@ -188,8 +197,14 @@ impl Log {
         changes.since = revision;
     }
 
-    fn append(&self, change: &Arc<Change>) {
-        self.changes.write().list.push_back(change.clone());
+    /// Appends a change, unless it is the last one already. Returns whether it did.
+    fn append(&self, change: &Arc<Change>) -> bool {
+        let list = &mut self.changes.write().list;
+        let is_new = !list.back().is_some_and(|last| Arc::ptr_eq(last, change));
+        if is_new {
+            list.push_back(change.clone());
+        }
+        is_new
     }
 
     /// Drops changes up to `revision`.
@@ -222,7 +237,7 @@ struct Logs {
     main: Arc<Log>,
     by_parent: HashMap<Arc<str>, Arc<Log>>,
     by_key: HashMap<Arc<str>, Arc<Log>>,
-    by_field: HashMap<usize, HashMap<Str, Arc<Log>>>,
+    by_term: HashMap<Arc<str>, TermMap<Arc<Log>>>,
     /// The revision after which all changes are retained.
     floor: Revision,
     /// The total [`Change::weight`] of `main`.
@@ -241,7 +256,7 @@ impl Logs {
             main: Arc::new(Log::new(Scope::All, floor)),
             by_parent: HashMap::new(),
             by_key: HashMap::new(),
-            by_field: HashMap::new(),
+            by_term: HashMap::new(),
             floor,
             weight: budget::WINDOWS.share(0),
             hot: 0,
@@ -251,7 +266,7 @@ impl Logs {
     }
 
     fn has_side_logs(&self) -> bool {
-        !(self.by_parent.is_empty() && self.by_key.is_empty() && self.by_field.is_empty())
+        !(self.by_parent.is_empty() && self.by_key.is_empty() && self.by_term.is_empty())
     }
 
     fn side_log(&self, scope: &Scope) -> Option<&Arc<Log>> {
@@ -259,7 +274,7 @@ impl Logs {
             Scope::All => Some(&self.main),
             Scope::Parent(parent) => self.by_parent.get(parent),
             Scope::Key(key) => self.by_key.get(key),
-            Scope::Field(field, value) => self.by_field.get(field)?.get(value),
+            Scope::Term(parent, term) => self.by_term.get(parent)?.get(term),
         }
     }
 
@@ -268,7 +283,7 @@ impl Logs {
             Scope::All => self.main = log,
             Scope::Parent(parent) => drop(self.by_parent.insert(parent, log)),
             Scope::Key(key) => drop(self.by_key.insert(key, log)),
-            Scope::Field(field, value) => drop(self.by_field.entry(field).or_default().insert(value, log)),
+            Scope::Term(parent, term) => self.by_term.entry(parent).or_default().insert(term, log),
         }
     }
 
@@ -277,11 +292,11 @@ impl Logs {
             Scope::All => {}
             Scope::Parent(parent) => drop(self.by_parent.remove(parent)),
             Scope::Key(key) => drop(self.by_key.remove(key)),
-            Scope::Field(field, value) => {
-                if let Some(values) = self.by_field.get_mut(field) {
-                    values.remove(value);
-                    if values.is_empty() {
-                        self.by_field.remove(field);
+            Scope::Term(parent, term) => {
+                if let Some(terms) = self.by_term.get_mut(parent) {
+                    terms.remove(term);
+                    if terms.is_empty() {
+                        self.by_term.remove(parent);
                     }
                 }
             }
@@ -289,23 +304,24 @@ impl Logs {
     }
 
     fn all(&self) -> impl Iterator<Item = &Arc<Log>> {
-        let fields = self.by_field.values().flat_map(HashMap::values);
-        std::iter::once(&self.main).chain(self.by_parent.values()).chain(self.by_key.values()).chain(fields)
+        let terms = self.by_term.values().flat_map(TermMap::values);
+        std::iter::once(&self.main).chain(self.by_parent.values()).chain(self.by_key.values()).chain(terms)
     }
 
-    /// Visits the side logs that a change belongs to. A log may be visited twice in a row.
+    /// Returns the logs of the terms that are watched where this key is.
+    fn terms_at(&self, key: &str) -> impl Iterator<Item = &TermMap<Arc<Log>>> {
+        let parent = parent_of(key);
+        self.by_term.get("").into_iter().chain(self.by_term.get(parent).filter(|_| !parent.is_empty()))
+    }
+
+    /// Visits the side logs that a change belongs to. A log may be visited twice.
     fn each_side_log(&self, change: &Change, mut visit: impl FnMut(&Arc<Log>)) {
         self.by_parent.get(parent_of(&change.key)).into_iter().for_each(&mut visit);
         self.by_key.get(&change.key).into_iter().for_each(&mut visit);
-        for (field, values) in &self.by_field {
-            let value = |e: &'_ Option<CacheEntry>| -> Option<Str> {
-                e.as_ref().and_then(CacheEntry::object).and_then(|o| o.fields().get(*field)).map(Str::from)
-            };
-            let (old, new) = (value(&change.previous), value(&change.current));
-            if old != new {
-                old.and_then(|v| values.get(&v)).into_iter().for_each(&mut visit);
+        for terms in self.terms_at(&change.key) {
+            for object in [&change.previous, &change.current].into_iter().flatten().filter_map(CacheEntry::object) {
+                terms.satisfied_by(object).for_each(&mut visit);
             }
-            new.and_then(|v| values.get(&v)).into_iter().for_each(&mut visit);
         }
     }
 }
@@ -363,8 +379,9 @@ impl Window {
         if logs.has_side_logs() {
             for change in changes {
                 logs.each_side_log(change, |log| {
-                    log.append(change);
-                    news.push(log.clone());
+                    if log.append(change) {
+                        news.push(log.clone());
+                    }
                 });
             }
         }
@@ -489,15 +506,14 @@ impl Window {
     /// Returns the number of readers that a change to this entry would reach.
     pub(super) fn readers(&self, key: &str, entry: Option<&CacheEntry>) -> usize {
         let logs = self.logs.read();
-        let users = |log: Option<&Arc<Log>>| log.map_or(0, |log| log.users.load(Ordering::Relaxed));
-        let fields = logs.by_field.iter().map(|(field, values)| {
-            let value = entry.and_then(CacheEntry::object).and_then(|object| object.fields().get(*field));
-            users(value.and_then(|value| values.get(value)))
+        let users = |log: &Arc<Log>| log.users.load(Ordering::Relaxed);
+        let by_term = logs.terms_at(key).map(|terms| match entry.and_then(CacheEntry::object) {
+            Some(object) => terms.satisfied_by(object).map(users).sum::<usize>(),
+            // A new object may have any label.
+            None => terms.of_labels().map(users).sum(),
         });
-        users(Some(&logs.main))
-            + users(logs.by_parent.get(parent_of(key)))
-            + users(logs.by_key.get(key))
-            + fields.sum::<usize>()
+        let by_key = [Some(&logs.main), logs.by_parent.get(parent_of(key)), logs.by_key.get(key)];
+        by_key.into_iter().flatten().map(users).chain(by_term).sum()
     }
 
     /// Restarts the window after `floor`, ending all logs. The caller must wake the returned logs.

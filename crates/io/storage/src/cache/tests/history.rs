@@ -135,15 +135,18 @@ async fn history_follows_fields_and_keys() {
         let stayed = put(&*store, "b/y", "l g 2").await;
         let left = put(&*store, "b/y", "l f 3").await;
         update(&*store, 10..20).await;
-        let events = async |scope| {
-            catch_up(&mut cache.watch(Start::After(start), WatchOptions { scope, ..all() }).await.unwrap()).await
+        let events = async |scope, options| {
+            catch_up(&mut cache.watch(Start::After(start), WatchOptions { scope, ..options }).await.unwrap()).await
         };
+        for scope in [Scope::All, Scope::Namespace("b".into())] {
+            assert_eq!(
+                events(scope, by_field("g")).await,
+                [format!("A b/y=1@{entered}"), format!("M b/y=2@{stayed}"), format!("D b/y=2@{left}")]
+            );
+        }
+        assert!(events(Scope::Namespace("a".into()), by_field("g")).await.is_empty());
         assert_eq!(
-            events(Scope::Field { field: 0, value: "g".into() }).await,
-            [format!("A b/y=1@{entered}"), format!("M b/y=2@{stayed}"), format!("D b/y=2@{left}")]
-        );
-        assert_eq!(
-            events(Scope::Object { namespace: Some("b".into()), name: "y".into() }).await,
+            events(Scope::Object { namespace: Some("b".into()), name: "y".into() }, all()).await,
             [format!("M b/y=1@{entered}"), format!("M b/y=2@{stayed}"), format!("M b/y=3@{left}")]
         );
     }

@@ -115,6 +115,11 @@ fn text(object: &Object) -> String {
     json.split('"').nth(9).unwrap().to_owned()
 }
 
+/// Watches the objects whose field has a value.
+fn by_field(value: &str) -> WatchOptions {
+    WatchOptions { filter: Arc::new(Term::Field(0, value.into())), ..all() }
+}
+
 fn all() -> WatchOptions {
     WatchOptions {
         scope: Scope::All,

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 
 use super::*;
-use crate::cache::Term;
 
 #[derive(Clone, Debug)]
 enum Step {
@@ -70,33 +69,34 @@ struct Watching {
     told: Vec<String>,
 }
 
-/// A label filter that exposes its term for index lookups.
-struct Labelled(Term);
+/// A filter that exposes its terms.
+struct AllOf(Vec<Term>);
 
-impl Filter for Labelled {
+impl Filter for AllOf {
     fn matches(&self, object: &Object) -> bool {
-        self.0.holds(object)
+        self.0.iter().all(|term| term.holds(object))
     }
 
     fn terms(&self) -> Vec<Term> {
-        vec![self.0.clone()]
+        self.0.clone()
     }
 }
 
 fn selection(scope: u8, label: Option<u8>) -> (WatchOptions, Selects) {
+    let field = matches!(scope, 2 | 3).then(|| Term::Field(0, "f1".into()));
+    let has_field = field.is_some();
     let (scope, in_scope): (Scope, Selects) = match scope {
-        0 => (Scope::Namespace("n0".into()), Box::new(|name, _| name.starts_with("n0/"))),
+        0 | 3 => (Scope::Namespace("n0".into()), Box::new(|name, _| name.starts_with("n0/"))),
         1 => (Scope::Object { namespace: Some("n1".into()), name: "0".into() }, Box::new(|name, _| name == "n1/0")),
-        2 => (Scope::Field { field: 0, value: "f1".into() }, Box::new(|_, value| value.contains(" f1 "))),
         _ => (Scope::All, Box::new(|_, _| true)),
     };
     let wanted = label.map(|l| format!("l{l}"));
-    let filter: Arc<dyn Filter> = match wanted.clone() {
-        Some(wanted) => Arc::new(Labelled(Term::Label("l".into(), wanted.as_str().into()))),
-        None => Arc::new(Everything),
-    };
+    let label = wanted.as_ref().map(|wanted| Term::Label("l".into(), wanted.as_str().into()));
+    let filter = Arc::new(AllOf(field.into_iter().chain(label).collect()));
     let selects = move |name: &str, value: &str| {
-        in_scope(name, value) && wanted.as_ref().is_none_or(|w| value.starts_with(&format!("{w} ")))
+        in_scope(name, value)
+            && (!has_field || value.contains(" f1 "))
+            && wanted.as_ref().is_none_or(|w| value.starts_with(&format!("{w} ")))
     };
     (WatchOptions { scope, filter, ..all() }, Box::new(selects))
 }

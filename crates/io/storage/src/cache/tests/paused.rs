@@ -17,7 +17,7 @@ async fn paused_watcher_holds_only_unsent_objects() {
     let cases = [
         (all(), "a/2 a/3 b/1 b/2"),
         (WatchOptions { scope: Scope::Namespace("a".into()), ..all() }, "a/2 a/3"),
-        (WatchOptions { scope: Scope::Field { field: 0, value: "f".into() }, ..all() }, "a/2 b/1"),
+        (by_field("f"), "a/2 b/1"),
         (WatchOptions { scope: Scope::Object { namespace: Some("a".into()), name: "1".into() }, ..all() }, ""),
         (WatchOptions { filter: Arc::new(is_red), ..all() }, "a/2 b/2"),
     ];

@@ -47,10 +47,11 @@ async fn a_scope_hears_its_part_alone_and_is_not_woken_by_the_rest() {
     let (store, cache) = memory_and_cache().await;
     let namespace = Scope::Namespace("a".into());
     let object = Scope::Object { namespace: Some("a".into()), name: "x".into() };
-    let field = Scope::Field { field: 0, value: "f1".into() };
+    let label = WatchOptions { filter: Arc::new(Term::Label("l".into(), "red".into())), ..all() };
+    let field_in_a = WatchOptions { scope: namespace.clone(), ..by_field("f2") };
     let mut watchers = Vec::new();
-    for scope in [namespace, object, field] {
-        watchers.push(cache.watch(Start::Now, scoped(scope)).await.unwrap());
+    for options in [scoped(namespace), scoped(object), by_field("f1"), label, field_in_a] {
+        watchers.push(cache.watch(Start::Now, options).await.unwrap());
     }
     // Once polled they wait.
     assert!(watchers.iter_mut().all(|w| drain(w).is_empty()));
@@ -59,7 +60,7 @@ async fn a_scope_hears_its_part_alone_and_is_not_woken_by_the_rest() {
     let r1 = put(&*store, "a/x", "l f1 1").await;
     assert_eq!(cache.metrics().wakeups, 3);
     let r2 = put(&*store, "a/y", "l f2 2").await;
-    let r3 = put(&*store, "b/y", "l f1 3").await;
+    let r3 = put(&*store, "b/y", "red f1 3").await;
     let r4 = put(&*store, "a/x", "l f2 4").await;
     let r5 = put(&*store, "a/xy", "l f2 5").await;
     let told: Vec<_> = watchers.iter_mut().map(drain).collect();
@@ -68,6 +69,8 @@ async fn a_scope_hears_its_part_alone_and_is_not_woken_by_the_rest() {
     assert_eq!(told[0], in_a);
     assert_eq!(told[1], [line("A", "a/x=1", r1), line("M", "a/x=4", r4)]);
     assert_eq!(told[2], [line("A", "a/x=1", r1), line("A", "b/y=3", r3), line("D", "a/x=1", r4)]);
+    assert_eq!(told[3], [line("A", "b/y=3", r3)]);
+    assert_eq!(told[4], [line("A", "a/y=2", r2), line("A", "a/x=4", r4), line("A", "a/xy=5", r5)]);
 }
 
 #[tokio::test]
@@ -76,16 +79,16 @@ async fn a_scope_that_joins_late_finds_its_history() {
     let r1 = put(&*store, "a/x", "l f1 1").await;
     let r2 = put(&*store, "b/x", "l f1 2").await;
     let r3 = put(&*store, "a/x", "l f2 3").await;
-    let check = async |scope, expect: &[String]| {
-        let mut watcher = cache.watch(Start::After(r1 - 1), scoped(scope)).await.unwrap();
+    let check = async |options, expect: &[String]| {
+        let mut watcher = cache.watch(Start::After(r1 - 1), options).await.unwrap();
         assert_eq!(drain(&mut watcher), expect);
     };
     let (added, moved, gone) = (format!("A a/x=1@{r1}"), format!("M a/x=3@{r3}"), format!("D a/x=1@{r3}"));
-    check(Scope::Namespace("a".into()), &[added.clone(), moved.clone()]).await;
-    check(Scope::Namespace("b".into()), &[format!("A b/x=2@{r2}")]).await;
-    check(Scope::Object { namespace: Some("a".into()), name: "x".into() }, &[added.clone(), moved]).await;
-    check(Scope::Field { field: 0, value: "f1".into() }, &[added, format!("A b/x=2@{r2}"), gone]).await;
-    check(Scope::Field { field: 0, value: "f2".into() }, &[format!("A a/x=3@{r3}")]).await;
+    check(scoped(Scope::Namespace("a".into())), &[added.clone(), moved.clone()]).await;
+    check(scoped(Scope::Namespace("b".into())), &[format!("A b/x=2@{r2}")]).await;
+    check(scoped(Scope::Object { namespace: Some("a".into()), name: "x".into() }), &[added.clone(), moved]).await;
+    check(by_field("f1"), &[added, format!("A b/x=2@{r2}"), gone]).await;
+    check(by_field("f2"), &[format!("A a/x=3@{r3}")]).await;
 }
 
 #[tokio::test]
@@ -110,7 +113,6 @@ async fn the_initial_state_comes_in_key_order_then_its_end_then_changes() {
     };
     check(Scope::All, &|_| true).await;
     check(Scope::Namespace("a".into()), &|_| true).await;
-    check(Scope::Field { field: 0, value: "f1".into() }, &|i| i % 5 == 1).await;
     check(Scope::Object { namespace: Some("a".into()), name: "042".into() }, &|i| i == 42).await;
     check(Scope::Object { namespace: Some("a".into()), name: "none".into() }, &|_| false).await;
 }
@@ -250,8 +252,11 @@ async fn dropped_watchers_leave_nothing_behind() {
     let (store, cache) = memory_and_cache().await;
     let mut watchers = Vec::new();
     for i in 0..10 {
-        let scope = Scope::Field { field: 0, value: format!("f{i}").into() };
-        watchers.push(cache.watch(Start::Now, scoped(scope)).await.unwrap());
+        watchers.push(cache.watch(Start::Now, by_field(&format!("f{i}"))).await.unwrap());
+        let filter = Arc::new(Term::Label("l".into(), i.to_string().into()));
+        watchers.push(
+            cache.watch(Start::Now, WatchOptions { filter, ..scoped(Scope::Namespace("a".into())) }).await.unwrap(),
+        );
         watchers.push(cache.watch(Start::Now, scoped(Scope::Namespace("a".into()))).await.unwrap());
     }
     watchers.iter_mut().for_each(|w| assert!(drain(w).is_empty()));
