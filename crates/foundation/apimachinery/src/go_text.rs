@@ -1,8 +1,9 @@
 //! Formats values as Go does in messages: quoted strings, numbers and JSON.
 
-use std::fmt::Write;
+use std::{fmt::Write, sync::LazyLock};
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use regex_syntax::hir::{Class, ClassUnicodeRange, Hir, HirKind};
 
 use crate::Value;
 
@@ -95,11 +96,12 @@ pub fn is_print(c: char) -> bool {
     if c < '\u{80}' {
         return (' '..='~').contains(&c);
     }
-    // Rust's escaping knows the printable ranges, and after a letter it leaves combining marks unescaped, as Go does.
-    let mut buffer = [b'a', 0, 0, 0, 0];
-    let len = 1 + c.encode_utf8(&mut buffer[1..]).len();
-    let text = std::str::from_utf8(&buffer[..len]).expect("a letter and an encoded char");
-    text.escape_debug().nth(1) == Some(c)
+    static PRINTABLE: LazyLock<Vec<ClassUnicodeRange>> =
+        LazyLock::new(|| match regex_syntax::parse(r"[\pL\pM\pN\pP\pS]").map(Hir::into_kind) {
+            Ok(HirKind::Class(Class::Unicode(class))) => class.ranges().to_vec(),
+            _ => unreachable!("it is a class"),
+        });
+    PRINTABLE.get(PRINTABLE.partition_point(|range| range.end() < c)).is_some_and(|range| range.start() <= c)
 }
 
 /// Formats a float like Go's `%v`: the shortest digits, with an exponent below 1e-4 and from 1e6 up.
