@@ -56,9 +56,7 @@ jobs:
         with:
           path: |
             ~/.cargo/registry
-            target/debug/.fingerprint
             target/debug/build
-            target/debug/deps
             target/clippy
           key: cargo-${{ hashFiles('Cargo.lock', '**/Cargo.toml', '!target/**', 'rust-toolchain.toml', '.cargo/config.toml') }}
       - run: make ci

@@ -377,7 +377,7 @@ pub fn etcd_binary() -> PathBuf {
 pub fn built(name: &str) -> PathBuf {
     static BUILD: Once = Once::new();
     let test = std::env::current_exe().expect("the test has a path");
-    let profile = test.parent().and_then(Path::parent).expect("target/PROFILE/deps/TEST");
+    let profile = test.ancestors().nth(5).expect("target/PROFILE/build/PACKAGE/HASH/out/TEST");
     let path = profile.join(name);
     // A test executable that is run without cargo is not rebuilt either, and its build settings are unknown.
     if std::env::var_os("CARGO").is_some() || !path.exists() {

@@ -17,7 +17,7 @@ pub struct TokenKey {
 impl TokenKey {
     /// Generates a key with this ID.
     pub fn new(id: &str) -> Self {
-        TokenKey { id: id.to_owned(), pair: KeyPair::generate().expect("a key") }
+        TokenKey { id: id.to_owned(), pair: KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key") }
     }
 
     /// Returns the key as PEM.

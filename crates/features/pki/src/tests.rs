@@ -448,7 +448,7 @@ fn flipped_ca_is_detected() {
 
 #[test]
 fn unused_signature_bits_are_damage() {
-    let key = rcgen::KeyPair::generate().expect("a key");
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).expect("a key");
     let sign = || rcgen::CertificateParams::default().self_signed(&key).expect("a certificate").der().to_vec();
     let mut der = std::iter::repeat_with(sign).find(|der| der[der.len() - 1] % 2 == 0).expect("half of them do");
     assert!(!crate::authority::is_altered(&der));

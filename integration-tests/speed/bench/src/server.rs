@@ -259,7 +259,7 @@ impl Server {
 
 fn write_credentials(authority: &Authority, dir: &Path) -> Result<()> {
     let serving = authority.issue("kube-apiserver", &[], &["localhost", "127.0.0.1"]);
-    let signing = rcgen::KeyPair::generate()?;
+    let signing = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     let files = [
         ("ca.crt", authority.pem()),
         ("server.crt", serving.certificate),

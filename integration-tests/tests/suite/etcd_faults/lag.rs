@@ -75,7 +75,6 @@ fn denials_wait_without_a_seat() {
     server.add_tokens("ann,ann,2\n");
     server.set_arguments(&[
         &format!("--etcd-servers={}", relay(&etcd, is_lagging.clone())),
-        "--authorization-mode=RBAC",
         "--enable-priority-and-fairness=false",
         "--max-requests-inflight=1",
         "--max-mutating-requests-inflight=1",
