@@ -115,7 +115,8 @@ impl Shared {
         None
     }
 
-    /// Returns how many holes each of these entries skips in their commit. It ends before the first that finds no block.
+    /// Returns how many holes each of these entries skips in their commit. It ends before the first large one that finds no
+    /// block.
     pub(crate) fn plan_skips(&self, database: &Database, entries: &Entries) -> Result<Vec<usize>, Error> {
         let sizes = || entries.values().map(|entry| block_size(entry.record().value_len as usize));
         if sizes().flatten().all(|size| size < LARGE) || !disk_space::is_exhausted(self, 0) {
@@ -130,7 +131,7 @@ impl Shared {
             placement.take(size).or_else(|| {
                 // These writes are acknowledged, so they come before the spare blocks.
                 placement.spares.clear();
-                placement.take(size)
+                placement.take(size).or((size < LARGE).then_some(0))
             })
         };
         Ok(sizes().map_while(|size| size.map_or(Some(0), &mut take)).collect())

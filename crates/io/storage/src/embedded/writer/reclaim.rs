@@ -111,7 +111,7 @@ impl Writer {
     /// Returns how many of the writes go into the next batch. On a disk that is short, those are the ones whose large
     /// values find [blocks](crate::embedded::placement), and at least one, which may draw on the reserve.
     ///
-    /// All batches of the writes that were taken `since` share one wait.
+    /// All batches of the writes that were taken `since` share one wait. After it, the rest go in together.
     pub(super) fn find_blocks(&mut self, writes: &[Write], since: Instant) -> usize {
         let mut sizes = Vec::new();
         for (n, write) in writes.iter().enumerate() {
