@@ -76,8 +76,7 @@ impl Chunk {
     fn candidates(&self, scope: &Scope) -> &[Arc<Change>] {
         match scope {
             Scope::All => &self.changes,
-            Scope::Term(parent, _) if !parent.is_empty() => self.candidates(&Scope::Parent(parent.clone())),
-            Scope::Term(_, term) if !term.is_among(&self.fields) => &self.changes,
+            Scope::Term(parent, term) if !parent.is_empty() || !term.is_among(&self.fields) => &self.changes,
             scope => self.by_scope.get(scope).map_or(&[], Vec::as_slice),
         }
     }

@@ -110,6 +110,8 @@ pub struct Watcher {
     /// Whether the watcher began with past state or changes, and has not reached the present. Until it has, it
     /// continues from the store if the window moves past it.
     is_catching_up: bool,
+    /// Whether the watcher has yet to look for a narrower log.
+    may_narrow: bool,
     /// The read of the store's history that the watcher waits for. It is a task because other watchers share it, and a
     /// stalled client would stop polling it.
     loading: Option<AbortOnDropHandle<Result<(), Error>>>,
@@ -135,7 +137,7 @@ impl Cache {
     /// the watch is silent until then, unless a remote store has not reached it either.
     #[boxed::future]
     pub async fn watch(self: &Arc<Self>, start: Start, options: WatchOptions) -> Result<Watcher, CacheError> {
-        let scope = self.window_scope(options.scope, options.filter.terms());
+        let scope = self.window_scope(options.scope, &*options.filter);
         let (snapshot, after, seat, epoch) = self.take_seat(start, scope).await?;
         self.shared.counters.watchers.add(1);
         let has_initial = matches!(start, Start::Initial(_));
@@ -150,6 +152,7 @@ impl Cache {
             last: after,
             begun_at: self.shared.revision(),
             is_catching_up,
+            may_narrow: true,
             loading: None,
             initial: None,
             batch: VecDeque::new(),
@@ -228,19 +231,21 @@ impl Cache {
         }
     }
 
-    fn window_scope(&self, scope: Scope, terms: Vec<Term>) -> window::Scope {
+    /// Returns the term whose log a watcher reads: the first of an indexed field, or else the first.
+    fn term_of(&self, filter: &dyn Filter) -> Option<Term> {
+        filter.terms().into_iter().min_by_key(|term| !term.is_among(&self.shared.options.indexed))
+    }
+
+    /// Returns the scope in which a watcher begins.
+    fn window_scope(&self, scope: Scope, filter: &dyn Filter) -> window::Scope {
         let prefix = &self.shared.prefix;
-        // The first of the indexed fields, or else the first term.
-        let term = terms.into_iter().min_by_key(|term| !term.is_among(&self.shared.options.indexed));
         match scope {
-            Scope::All => term.map_or(window::Scope::All, window::Scope::anywhere),
-            Scope::Namespace(namespace) => {
-                let parent = format!("{prefix}{namespace}/").into();
-                match term {
-                    Some(term) => window::Scope::Term(parent, term),
-                    None => window::Scope::Parent(parent),
-                }
-            }
+            // Thousands of kubelets resume together, and the store's history is indexed for them.
+            Scope::All => match self.term_of(filter) {
+                Some(term @ Term::Field(..)) => window::Scope::anywhere(term),
+                _ => window::Scope::All,
+            },
+            Scope::Namespace(namespace) => window::Scope::Parent(format!("{prefix}{namespace}/").into()),
             Scope::Object { namespace: Some(namespace), name } => {
                 window::Scope::Key(format!("{prefix}{namespace}/{name}").into())
             }
@@ -344,10 +349,15 @@ impl Watcher {
             return self.read_history(cx);
         }
         // Read the revision first: if the log then has nothing more, everything up to it was delivered.
-        let complete = self.bookmark_due.then(|| self.cache.revision());
+        let complete = (self.bookmark_due || self.may_narrow).then(|| self.cache.revision());
         match self.seat.read(BATCH, &mut self.batch) {
             Found::Read(0) => self.is_catching_up = false,
             found => return self.found(found),
+        }
+        if let Some(complete) = complete.filter(|_| self.may_narrow) {
+            self.may_narrow = false;
+            self.narrow(complete.max(self.last));
+            return More::Changes;
         }
         if let Some(complete) = complete.filter(|complete| *complete >= self.after.max(self.last)) {
             self.bookmark_due = false;
@@ -356,6 +366,25 @@ impl Watcher {
         }
         let found = self.seat.read_or_wait(BATCH, &mut self.batch, cx);
         self.found(found)
+    }
+
+    /// Moves to the log of the filter's term, having read the changes up to `complete`. To begin there would fill that
+    /// log from the past, during which the cache's writer waits.
+    fn narrow(&mut self, complete: Revision) {
+        let parent = match &self.seat.log.scope {
+            window::Scope::All => Arc::default(),
+            window::Scope::Parent(parent) => parent.clone(),
+            window::Scope::Key(_) | window::Scope::Term(..) => return,
+        };
+        let Some(term) = self.cache.term_of(&*self.filter) else { return };
+        let window = &self.cache.shared.window;
+        let Ok(mut seat) = window.join(window::Scope::Term(parent, term), complete) else { return };
+        // A watcher that has been ended must learn of it, and one that the window has left behind meanwhile too.
+        if !self.seat.has_ended() && seat.from == complete {
+            std::mem::swap(&mut self.seat, &mut seat);
+            self.last = complete;
+        }
+        window.leave(&seat);
     }
 
     /// Reads changes from before the seat.

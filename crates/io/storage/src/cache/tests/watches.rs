@@ -74,6 +74,23 @@ async fn a_scope_hears_its_part_alone_and_is_not_woken_by_the_rest() {
 }
 
 #[tokio::test]
+async fn a_label_gets_its_log_once_its_watcher_has_caught_up() {
+    let (store, cache) = memory_and_cache().await;
+    let r1 = put(&*store, "a/x", "red f 1").await;
+    let red = || WatchOptions { filter: Arc::new(Term::Label("l".into(), "red".into())), ..all() };
+    let mut watcher = cache.watch(Start::After(r1 - 1), red()).await.unwrap();
+    let mut early = cache.watch(Start::After(r1 + 2), red()).await.unwrap();
+    assert_eq!(cache.shared.window.logs(), 1);
+    assert_eq!((drain(&mut watcher), drain(&mut early)), (vec![format!("A a/x=1@{r1}")], vec![]));
+    assert_eq!(cache.shared.window.logs(), 2);
+    put(&*store, "a/y", "blue f 2").await;
+    assert_eq!(cache.metrics().wakeups, 0);
+    let (r3, r4) = (put(&*store, "a/x", "red f 3").await, put(&*store, "a/x", "blue f 4").await);
+    assert_eq!(drain(&mut watcher), [format!("M a/x=3@{r3}"), format!("D a/x=3@{r4}")]);
+    assert_eq!(drain(&mut early), [format!("D a/x=3@{r4}")]);
+}
+
+#[tokio::test]
 async fn a_scope_that_joins_late_finds_its_history() {
     let (store, cache) = memory_and_cache().await;
     let r1 = put(&*store, "a/x", "l f1 1").await;
