@@ -46,14 +46,18 @@ def git(*arguments: str) -> str:
     return subprocess.check_output(["git", *arguments], cwd=ROOT, text=True)
 
 
-def libraries() -> dict[str, str]:
-    """Returns the file of each library in the test build."""
+def libraries() -> list[str]:
+    """Returns the flags with which rustc finds the libraries of the test build."""
     build = ["cargo", "build", "--locked", "--workspace", "--bins", "--test=suite", "--message-format=json"]
     messages = map(json.loads, subprocess.check_output(build, cwd=ROOT, text=True).splitlines())
-    built = [it for it in messages if it["reason"] == "compiler-artifact" and "lib" in it["target"]["kind"]]
+    artifacts = [it for it in messages if it["reason"] == "compiler-artifact"]
+    directories = {Path(file).parent for it in artifacts for file in it["filenames"]}
+    built = [it for it in artifacts if "lib" in it["target"]["kind"]]
     # A build script may have a copy of its own, with fewer features.
     built.sort(key=lambda it: len(it["features"]))
-    return {it["target"]["name"]: it["filenames"][0] for it in built}
+    files = {it["target"]["name"]: it["filenames"][-1] for it in built}
+    externs = [f"--extern={name}={files[name]}" for name in f"{DEPENDENCIES} {OF_SAMPLES}".split()]
+    return externs + [f"-Ldependency={directory}" for directory in sorted(directories)]
 
 
 def programs(release: str | None) -> Iterator[tuple[str, str]]:
@@ -93,16 +97,14 @@ def main() -> int:
         print(f"SKIPPED: the programs of {release}, which this clone lacks")
     else:
         sources = {source: f"{release}:{place}" for place, source in programs(release)} | sources
-    built = libraries()
-    externs = [f"--extern={name}={built[name]}" for name in f"{DEPENDENCIES} {OF_SAMPLES}".split()]
-    directory = f"-Ldependency={Path(built['tokio']).parent}"
+    flags = libraries()
     environment = {**os.environ, "CARGO_BIN_EXE_operator": "operator"}
     # Make's pipe for jobs is not passed on.
     for name in ("MAKEFLAGS", "MFLAGS"):
         environment.pop(name, None)
     failed = []
     with TemporaryDirectory() as out:
-        rustc = ["rustc", "--edition=2024", "--emit=metadata", "-Awarnings", f"--out-dir={out}", directory, *externs]
+        rustc = ["rustc", "--edition=2024", "--emit=metadata", "-Awarnings", f"--out-dir={out}", *flags]
         for source, place in sources.items():
             kind = "--test" if "#[tokio::test]" in source else "--crate-type=lib"
             run = subprocess.run([*rustc, kind, "-"], input=source, text=True, cwd=ROOT, env=environment, check=False)
