@@ -173,15 +173,15 @@ impl Grants {
 
     /// Returns a user's direct grants, then those of the user's groups.
     fn held_by<'a, 'u>(&'a self, user: &'u User) -> impl Iterator<Item = &'a Grant> + use<'a, 'u> {
-        let own = find(&self.users, &user.name);
+        let own = self.users.get(&user.name).map_or(&[][..], |grants| grants.as_slice());
         let mut seen: BTreeSet<&'u Str> = BTreeSet::new();
-        let groups = user.groups.iter().enumerate().filter(move |&(at, group)| at < FEW_GROUPS || seen.insert(group));
-        own.iter().chain(groups.flat_map(|(_, group)| find(&self.groups, group)))
+        let groups = user.groups.iter().enumerate().filter_map(move |(at, group)| {
+            // Most of an identity provider's groups have no binding, and need not be remembered.
+            let grants = self.groups.get(group)?;
+            (at < FEW_GROUPS || seen.insert(group)).then_some(grants.as_slice())
+        });
+        own.iter().chain(groups.flatten())
     }
-}
-
-fn find<'a>(map: &'a HashMap<Str, Arc<Vec<Grant>>>, name: &str) -> &'a [Grant] {
-    map.get(name).map_or(&[], |grants| grants.as_slice())
 }
 
 /// Snapshots of the four indexed resources: cluster roles, cluster role bindings, roles and role bindings.
