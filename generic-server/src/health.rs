@@ -74,6 +74,8 @@ fn kms_failures(failed: &[(String, KmsError)]) -> String {
 pub struct Health {
     path: &'static str,
     checks: Vec<(String, Arc<dyn Check>)>,
+    /// The names of those that are not listed.
+    unlisted: Vec<String>,
     tasks: Option<Tasks>,
     /// Tasks that have checks under other names.
     known: Vec<&'static str>,
@@ -93,6 +95,7 @@ impl Health {
         Health {
             path,
             checks: always.into(),
+            unlisted: Vec::new(),
             tasks: None,
             known: Vec::new(),
             last: Vec::new(),
@@ -105,7 +108,11 @@ impl Health {
     /// Adds a check.
     #[must_use]
     pub fn with(mut self, name: impl Into<String>, check: Arc<dyn Check>) -> Self {
-        self.checks.push((name.into(), check));
+        let name = name.into();
+        if !check.is_listed() {
+            self.unlisted.push(name.clone());
+        }
+        self.checks.push((name, check));
         self
     }
 
@@ -144,7 +151,7 @@ impl Health {
     }
 
     fn is_listed(&self, name: &str) -> bool {
-        self.checks.iter().all(|(known, check)| check.is_listed() || known != name)
+        !self.unlisted.iter().any(|known| known == name)
     }
 
     /// Returns the checks that fail, without counting the results in metrics.
@@ -234,7 +241,7 @@ impl Health {
             }
             match result {
                 Ok(()) if !self.is_listed(&name) => {}
-                Ok(()) => report.push_str(&format!("[+]{name} ok\n")),
+                Ok(()) => report.extend(["[+]", &name, " ok\n"]),
                 Err(why) => {
                     report.push_str(&format!("[-]{name} failed: reason withheld\n"));
                     failed.push(format!("{name}: {why}"));
