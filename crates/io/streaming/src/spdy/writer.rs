@@ -2,7 +2,7 @@
 
 use std::{io, sync::Arc, time::Duration};
 
-use bytes::{Bytes, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
 use tokio::{
     io::{AsyncWrite, AsyncWriteExt as _, BufWriter},
     sync::{mpsc, oneshot},
@@ -105,8 +105,8 @@ impl<W: AsyncWrite + Unpin> Writer<W> {
             }
             Outgoing::Data { stream, piece, fin } => {
                 let header = frame::data_header(stream, if fin { FIN } else { 0 }, piece.len());
-                self.io.write_all(&header).await?;
-                self.io.write_all(&piece).await
+                // A full piece bypasses the buffer, so a header that was written apart would be a packet of its own.
+                self.io.write_all_buf(&mut Buf::chain(&header[..], piece)).await
             }
         }
     }

@@ -141,12 +141,12 @@ impl<R: AsyncRead + Unpin> WebSocketReader<R> {
 }
 
 fn unmask(bytes: &mut [u8], mask: [u8; 4]) {
-    let (words, rest) = bytes.as_chunks_mut::<4>();
-    let word = u32::from_ne_bytes(mask);
+    let (words, rest) = bytes.as_chunks_mut::<16>();
+    let word = u128::from_ne_bytes(std::array::from_fn(|at| mask[at % 4]));
     for bytes in words {
-        *bytes = (u32::from_ne_bytes(*bytes) ^ word).to_ne_bytes();
+        *bytes = (u128::from_ne_bytes(*bytes) ^ word).to_ne_bytes();
     }
-    rest.iter_mut().zip(mask).for_each(|(byte, mask)| *byte ^= mask);
+    rest.iter_mut().zip(mask.iter().cycle()).for_each(|(byte, mask)| *byte ^= mask);
 }
 
 impl Message {
@@ -202,6 +202,15 @@ mod tests {
         };
         tokio::join!(reading, writer);
         (messages, sent)
+    }
+
+    #[test]
+    fn each_byte_is_unmasked_by_its_offset() {
+        for len in 0..50 {
+            let mut bytes: Vec<u8> = (0..len).collect();
+            unmask(&mut bytes, MASK);
+            assert_eq!(bytes, Vec::from_iter((0..len).map(|at| at ^ MASK[usize::from(at % 4)])));
+        }
     }
 
     #[tokio::test]
