@@ -301,16 +301,16 @@ impl View {
 
     fn encode_metadata(&self, bytes: &Bytes) -> Result<Bytes, Status> {
         let beta = matches!(self.accepted.form, Form::Metadata { beta: true } | Form::MetadataList { beta: true });
-        let metadata = self.metadata_document(bytes, beta)?;
+        let metadata = self.metadata_document(bytes, None, beta)?;
         if self.accepted.media == Media::Json && !self.accepted.pretty {
             return Ok(metadata);
         }
         self.encode_json(&metadata)
     }
 
-    /// Builds a PartialObjectMetadata from an object's bytes.
-    fn metadata_document(&self, bytes: &Bytes, beta: bool) -> Result<Bytes, Status> {
-        let document = metadata_document(bytes, beta)?;
+    /// Builds a PartialObjectMetadata from an object's bytes. See [`scan::raw_metadata`] for `version_end`.
+    fn metadata_document(&self, bytes: &Bytes, version_end: Option<usize>, beta: bool) -> Result<Bytes, Status> {
+        let document = metadata_document(bytes, version_end, beta)?;
         let hidden = self.entry.row.strategy.traits().hidden_annotations;
         if !hidden.iter().any(|name| scan::field(&document, &["metadata", "annotations", name]).is_some()) {
             return Ok(document);
@@ -486,9 +486,9 @@ fn unservable(json: &[u8], why: impl Display) -> Status {
 }
 
 /// Builds a PartialObjectMetadata from an object's bytes without parsing the rest.
-fn metadata_document(bytes: &Bytes, beta: bool) -> Result<Bytes, Status> {
+fn metadata_document(bytes: &Bytes, version_end: Option<usize>, beta: bool) -> Result<Bytes, Status> {
     let metadata =
-        scan::field(bytes, &["metadata"]).ok_or_else(|| Status::internal_error("an object without metadata"))?;
+        scan::raw_metadata(bytes, version_end).ok_or_else(|| Status::internal_error("an object without metadata"))?;
     let mut out = BytesMut::with_capacity(metadata.len() + 96);
     out.put_slice(b"{\"kind\":\"PartialObjectMetadata\",\"apiVersion\":\"");
     out.put_slice(meta_version(beta).as_bytes());

@@ -20,7 +20,7 @@ pub fn posted(value: &Value, accepted: Accepted) -> Result<Response, Status> {
     match accepted.form {
         _ if kind == "Status" => {}
         Form::Metadata { beta } => {
-            let metadata = decode(&metadata_document(&json::encode(value).into(), beta)?)?;
+            let metadata = decode(&metadata_document(&json::encode(value).into(), None, beta)?)?;
             return Ok(response::document(StatusCode::CREATED, &metadata, accepted));
         }
         Form::MetadataList { .. } => {

@@ -1,12 +1,22 @@
 //! Upstream's field order for documents that are not resource objects (discovery, `Status`), which is Go's struct
 //! order. It matters because client tests compare this output and people read it.
 
-use super::encode::{encode_into, encode_pretty_into, new_line, write_string};
+use super::{
+    encode::{encode_into, encode_pretty_into, new_line, write_string},
+    scan,
+};
 use crate::{Map, Str, Value};
 
 /// The member order of a Go struct and its nested structs. Values without an order are maps or resource objects, and
 /// are written sorted by name.
 struct Order(&'static [(&'static str, Option<&'static Order>)]);
+
+impl Order {
+    /// Returns whether no member has an order of its own.
+    fn is_flat(&self) -> bool {
+        self.0.iter().all(|(_, inner)| inner.is_none())
+    }
+}
 
 /// Defines an order; a member's nested order follows a colon.
 macro_rules! order {
@@ -180,7 +190,10 @@ fn write(out: &mut Vec<u8>, value: &Value, order: Option<&'static Order>, level:
         Value::Array(items) if !items.is_empty() => {
             for (i, item) in items.iter().enumerate() {
                 begin(out, if i == 0 { b'[' } else { b',' }, level);
-                write(out, item, Some(order), level.map(|level| level + 1));
+                match item.as_object().and_then(Map::source) {
+                    Some(source) if level.is_none() && order.is_flat() => splice(out, source.text(), order),
+                    _ => write(out, item, Some(order), level.map(|level| level + 1)),
+                }
             }
             end(out, b']', level);
         }
@@ -195,6 +208,22 @@ fn write(out: &mut Vec<u8>, value: &Value, order: Option<&'static Order>, level:
         }
         other => encode_into(out, other),
     }
+}
+
+/// Copies the members of an encoded object, such as an entry of stored `managedFields`, in a flat order.
+fn splice(out: &mut Vec<u8>, text: &[u8], order: &Order) {
+    let rank = |name: &[u8]| order.0.iter().position(|(named, _)| named.as_bytes() == name).unwrap_or(usize::MAX);
+    let mut members = Vec::with_capacity(order.0.len());
+    members.extend(scan::members(text).map(|(name, member)| (rank(&name), member)));
+    members.sort_by_key(|(rank, _)| *rank);
+    out.push(b'{');
+    for (i, (_, member)) in members.into_iter().enumerate() {
+        if i > 0 {
+            out.push(b',');
+        }
+        out.extend_from_slice(member);
+    }
+    out.push(b'}');
 }
 
 /// Returns the members in the given order, followed by any unlisted ones.
@@ -255,6 +284,20 @@ mod tests {
     #[test]
     fn objects_of_resources_are_written_by_name_though_their_kind_is_called_the_same() {
         check(r#"{"apiVersion":"example.com/v1","kind":"Status","metadata":{"name":"a"}}"#);
+    }
+
+    #[test]
+    fn unparsed_entries_are_ordered_like_parsed_ones() {
+        let entry = r#"{"a\"":[{"b":1}],"fieldsV1":{"k:{\"a\":\"}\"}":{}},"manager":"\u003c,","time":null,"z":{}}"#;
+        let text = format!(r#"{{"metadata":{{"managedFields":[{entry},{{}}],"ownerReferences":[{{"kind":"A"}}]}}}}"#);
+        let [lazy, eager] =
+            [crate::schema::decode_served(&text.clone().into()), decode(text.as_bytes())].map(|object| {
+                let mut out = Vec::new();
+                encode_part_into(&mut out, Part::Metadata, &object.expect("valid"), None);
+                String::from_utf8(out).expect("text")
+            });
+        assert_eq!(lazy, eager);
+        assert!(lazy.contains(r#"[{"manager":"\u003c,","time":null,"fieldsV1":{"#), "{lazy}");
     }
 
     #[test]

@@ -169,6 +169,14 @@ pub fn field<'a>(bytes: &'a [u8], path: &[&str]) -> Option<&'a [u8]> {
     bytes.get(start..skip_value(bytes, start)?)
 }
 
+/// Returns the raw JSON of an object's metadata. `version_end` is where the digits of its resourceVersion end, if that is
+/// known. They usually end the metadata too, which then is not scanned.
+pub fn raw_metadata(bytes: &[u8], version_end: Option<usize>) -> Option<&[u8]> {
+    let start = Members::of(bytes, 0)?.seek("metadata")?;
+    let known = version_end.and_then(|end| bytes.get(start..end + 2)).filter(|text| text.ends_with(b"\"}"));
+    known.or_else(|| bytes.get(start..skip_value(bytes, start)?))
+}
+
 /// One step of a path into a document.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step<'a> {
@@ -225,6 +233,17 @@ pub fn names(bytes: &[u8]) -> Vec<Cow<'_, str>> {
         names.push(name);
     }
     names
+}
+
+/// Iterates over the members of a compact object: each name, and the text from that name to the end of its value.
+pub(super) fn members(bytes: &[u8]) -> impl Iterator<Item = (Cow<'_, [u8]>, &[u8])> {
+    let mut members = Members::of(bytes, 0);
+    std::iter::from_fn(move || {
+        let members = members.as_mut()?;
+        let start = members.pos + usize::from(!members.first); // after the comma
+        let name = members.name()??;
+        Some((name, bytes.get(start..members.value()?.end)?))
+    })
 }
 
 /// Returns the string at a path of object keys, or `None` if it is absent or not a string.
@@ -394,6 +413,20 @@ mod tests {
     use super::*;
 
     const POD: &str = r#"{"apiVersion":"v1","kind":"Pod","metadata":{"annotations":{"a":"{}]\"}"},"creationTimestamp":null,"labels":{"app":"x","t\u0065st/é":"\"y\""},"managedFields":[{"fieldsV1":{"f:metadata":{"f:name":{}}}}],"name":"web","namespace":"default","uid":"1-2"},"spec":{"nodeName":"n1","containers":[{"name":"c"}],"n": 12 },"status":{}}"#;
+
+    #[test]
+    fn raw_metadata_does_not_depend_on_where_the_version_is() {
+        for text in [
+            r#"{"data":{"metadata":{}},"metadata":{"labels":{"a":"b"},"resourceVersion":"12"},"z":{"a":"b"}}"#,
+            r#"{"metadata":{"resourceVersion":"12","labels":{"a":"b"}},"z":1}"#,
+            r#"{"metadata":{"resourceVersion":"12" }}"#,
+        ] {
+            let (bytes, end) = (text.as_bytes(), text.find("12").expect("a version") + 2);
+            for known in [None, Some(0), Some(end)] {
+                assert_eq!(raw_metadata(bytes, known), field(bytes, &["metadata"]), "{text}");
+            }
+        }
+    }
 
     #[test]
     fn metadata_is_found() {

@@ -101,7 +101,8 @@ impl Document {
         if u32::try_from(bytes.len()).is_err() || !matches!(bytes, [b'{' | b',', b'"', ..]) {
             return None;
         }
-        let mut objects: Vec<Extent> = Vec::with_capacity((bytes.len() / 40).min(2048));
+        let most = if until == Until::Metadata { 128 } else { 2048 };
+        let mut objects: Vec<Extent> = Vec::with_capacity((bytes.len() / 40).min(most));
         let mut open = [Open::default(); MAX_DEFERRED_DEPTH - 1]; // and one level of empty containers
         let (mut depth, mut here, mut all, mut carry) = (0usize, 0, 0, 0);
         for (offset, Structure { mut opens, closes, mut commas, is_compact }) in structure(bytes) {

@@ -182,6 +182,11 @@ impl Object {
         self.len as usize
     }
 
+    /// Returns where the digits of metadata.resourceVersion end in the JSON, if the decoder has told.
+    pub fn version_end(&self) -> Option<usize> {
+        (self.version_len > 0).then(|| self.version_at as usize + usize::from(self.version_len))
+    }
+
     /// Appends the JSON, without its first `skip` bytes.
     pub fn append_json(&self, skip: usize, out: &mut Vec<u8>) {
         self.text.append(skip, out);

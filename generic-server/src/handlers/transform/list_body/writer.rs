@@ -59,7 +59,7 @@ impl Writer {
             }
             Form::Whole | Form::Aggregated { .. } => out.extend_from_slice(&json),
             Form::MetadataList { beta } | Form::Metadata { beta } => {
-                out.extend_from_slice(&self.view.metadata_document(&json, beta)?);
+                out.extend_from_slice(&self.view.metadata_document(&json, self.version_end(item), beta)?);
             }
             Form::Table { .. } => json::encode_part_into(out, json::Part::Row, &self.value(&json)?, None),
         }
@@ -94,11 +94,21 @@ impl Writer {
         }
     }
 
+    /// Returns where the resourceVersion ends in an item's JSON, if that is the cache's own.
+    fn version_end(&self, item: &Item) -> Option<usize> {
+        match item {
+            Item::Cached(object) if self.view.is_stored() => object.version_end(),
+            _ => None,
+        }
+    }
+
     /// Builds an item's value for non-protobuf output.
     fn value(&self, json: &Bytes) -> Result<Value, Status> {
         match self.view.accepted.form {
             Form::Table { .. } => Ok(self.view.table_row(&decode_lazily(json)?, self.now)),
-            Form::MetadataList { beta } | Form::Metadata { beta } => decode(&self.view.metadata_document(json, beta)?),
+            Form::MetadataList { beta } | Form::Metadata { beta } => {
+                decode(&self.view.metadata_document(json, None, beta)?)
+            }
             Form::Whole | Form::Aggregated { .. } => {
                 let mut value = decode(json)?;
                 if self.view.entry.row.built_in {
@@ -121,7 +131,7 @@ impl Writer {
         }
         let json = match self.view.accepted.form {
             Form::MetadataList { beta } | Form::Metadata { beta } => {
-                self.view.metadata_document(&self.json(item)?, beta)?
+                self.view.metadata_document(&self.json(item)?, self.version_end(item), beta)?
             }
             _ => self.json(item)?,
         };

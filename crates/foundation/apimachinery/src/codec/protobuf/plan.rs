@@ -155,6 +155,10 @@ impl Target {
     /// Returns the message of a kind. A few kinds have no definition in the published API: PartialObjectMetadata,
     /// RangeAllocation, discovery documents, and options passed as query parameters.
     pub(super) fn of_kind(kind: GvkRef<'_>) -> Option<Target> {
+        // The searches below would be a tenth of the work for each item of a list of metadata.
+        if kind == GvkRef::new("meta.k8s.io", "v1", "PartialObjectMetadata") {
+            return Some(Target::Message("k8s.io.apimachinery.pkg.apis.meta.v1.PartialObjectMetadata"));
+        }
         if let Some(id) = builtin::by_gvk(kind) {
             return Some(Target::Definition(id));
         }
