@@ -10,6 +10,7 @@ use http_body_util::{BodyExt as _, Full};
 use hyper::{
     body::Incoming,
     client::conn::{http1, http2},
+    upgrade::Upgraded,
 };
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use rustls::{ClientConfig, pki_types::ServerName};
@@ -23,6 +24,8 @@ const PROTOBUF: &str = "application/vnd.kubernetes.protobuf";
 const JSON: &str = "application/json";
 /// Twice the server's own deadline for a request.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
+
+type Header = (&'static str, &'static str);
 
 /// A request, and the status that it must get.
 #[derive(Clone)]
@@ -266,13 +269,28 @@ impl Client {
 
     /// Sends a GET on an HTTP/1.1 connection of its own, which lasts as long as the response.
     pub(crate) async fn open_with_http1(&self, path: &str) -> Result<Body> {
-        let (mut sender, connection) = http1::handshake(self.connect(b"http/1.1").await?).await?;
-        tokio::spawn(connection);
         let request = Request::get(path).accept_json();
-        let mut message = self.message(&request)?;
-        *message.uri_mut() = path.parse()?;
-        message.headers_mut().insert(header::HOST, header::HeaderValue::from_static("localhost"));
-        request.check(sender.send_request(message).await?).await
+        request.check(self.send_with_http1(&request, &[]).await?).await
+    }
+
+    /// Opens a connection, and switches it to the protocol that the headers name.
+    pub(crate) async fn upgrade(&self, method: Method, path: &str, headers: &[Header]) -> Result<TokioIo<Upgraded>> {
+        let request = Request { method, ..Request::get(path) }.expect(StatusCode::SWITCHING_PROTOCOLS);
+        let mut response = self.send_with_http1(&request, &[headers, &[("connection", "Upgrade")]].concat()).await?;
+        let upgraded = hyper::upgrade::on(&mut response);
+        request.check(response).await?;
+        Ok(TokioIo::new(upgraded.await?))
+    }
+
+    async fn send_with_http1(&self, request: &Request, headers: &[Header]) -> Result<http::Response<Incoming>> {
+        let (mut sender, connection) = http1::handshake(self.connect(b"http/1.1").await?).await?;
+        tokio::spawn(connection.with_upgrades());
+        let mut message = self.message(request)?;
+        *message.uri_mut() = request.path.parse()?;
+        for &(name, value) in headers.iter().chain(&[("host", "localhost")]) {
+            message.headers_mut().insert(name, header::HeaderValue::from_static(value));
+        }
+        Ok(sender.send_request(message).await?)
     }
 
     async fn send(&self, request: &Request) -> Result<Body> {

@@ -11,6 +11,7 @@ mod cluster;
 mod comparison;
 mod delay;
 mod etcd;
+mod exec;
 mod growth;
 mod guards;
 mod load;

@@ -10,6 +10,7 @@ use tokio::sync::Mutex;
 use crate::{
     client::{Client, Request},
     cluster::{Cluster, LEASES, NODES, PODS, service_account},
+    exec::Session,
     load::Limit,
     objects::{
         custom, encode,
@@ -17,7 +18,7 @@ use crate::{
     },
     proxy::{self, backend::Backend},
     server::Target,
-    watch,
+    watch::{self, Start, Watches},
 };
 
 /// Something that a cluster's components do all day.
@@ -51,6 +52,16 @@ pub enum Operation {
     OpenApi,
     /// A client gets an object of an aggregated server.
     Proxied,
+    /// A controller lists the metadata of all pods.
+    Metadata,
+    /// An access review of a user with 200 groups.
+    ManyGroups,
+    /// A ConfigMap changes under 200 watchers, each of which selects another label.
+    Selected,
+    /// 128 KiB go through `kubectl exec` and back, over SPDY.
+    ExecSpdy,
+    /// The same over a WebSocket.
+    ExecWebSocket,
 }
 
 /// What one unit of an operation cost: a request, or a pod of a list.
@@ -79,8 +90,11 @@ impl Operation {
         [List, GzipList, WatchList, Lease, NodeStatus, PodStatus, PodGet, Event, Apply, PodCreate, Binding]
     };
 
-    /// The reads of people and their tools, which only `bench run` measures.
-    pub(crate) const OF_TOOLS: [Operation; 3] = [Operation::Table, Operation::OpenApi, Operation::Proxied];
+    /// The requests of people and their tools, which only `bench run` measures.
+    pub(crate) const OF_TOOLS: [Operation; 8] = {
+        use Operation::*;
+        [Table, OpenApi, Metadata, ManyGroups, Selected, ExecSpdy, ExecWebSocket, Proxied]
+    };
 
     /// Returns its name on the command line.
     pub fn name(self) -> &'static str {
@@ -104,6 +118,11 @@ impl Operation {
             Operation::Table => ("table", "Table of all pods"),
             Operation::OpenApi => ("openapi", "OpenAPI v3 with gzip"),
             Operation::Proxied => ("proxied", "Get from an aggregated server"),
+            Operation::Metadata => ("metadata", "Metadata of all pods"),
+            Operation::ManyGroups => ("many-groups", "Access review with many groups"),
+            Operation::Selected => ("selected", "Write under watchers with selectors"),
+            Operation::ExecSpdy => ("exec-spdy", "Exec over SPDY"),
+            Operation::ExecWebSocket => ("exec-websocket", "Exec over a WebSocket"),
         }
     }
 
@@ -125,7 +144,12 @@ impl Operation {
             | Operation::Apply
             | Operation::Table
             | Operation::OpenApi
-            | Operation::Proxied => None,
+            | Operation::Proxied
+            | Operation::Metadata
+            | Operation::ManyGroups
+            | Operation::Selected
+            | Operation::ExecSpdy
+            | Operation::ExecWebSocket => None,
         }
     }
 
@@ -141,6 +165,8 @@ impl Operation {
             template: Template::pending()?,
             pending: Mutex::default(),
             operator: None,
+            watches: Watches::default(),
+            session: None,
         };
         match self {
             Operation::Binding => {
@@ -149,6 +175,9 @@ impl Operation {
             }
             Operation::Apply => load.operator = Some(install_operator(cluster).await?),
             Operation::Proxied => proxy::register(&cluster.admin, &Backend::start()?).await?,
+            Operation::Selected => load.watches = watch_each_label(&cluster.admin).await?,
+            Operation::ExecSpdy => load.session = Some(Session::over_spdy(cluster).await?.into()),
+            Operation::ExecWebSocket => load.session = Some(Session::over_websocket(cluster).await?.into()),
             _ => {}
         }
         load.operation = self;
@@ -170,6 +199,9 @@ pub struct Prepared<'a> {
     /// Pods that have no node yet.
     pending: Mutex<Vec<Pod>>,
     operator: Option<Arc<Client>>,
+    /// They end with the operation.
+    watches: Watches,
+    session: Option<Mutex<Session>>,
 }
 
 impl Prepared<'_> {
@@ -248,16 +280,50 @@ impl Prepared<'_> {
                 cluster.admin.call(&Request::get("/openapi/v3/api/v1").accept_json().accept_gzip()).await.map(drop)
             }
             Operation::Proxied => cluster.admin.call(&Request::get(proxy::backend::GET)).await.map(drop),
+            Operation::Metadata => cluster.admin.call(&Request::get(PODS).accept(METADATA)).await.map(drop),
+            Operation::ManyGroups => {
+                let groups: Vec<String> = (0..MANY).map(|i| format!("team-{i}")).collect();
+                let review = json!({"spec": {"user": "ann", "groups": groups,
+                    "resourceAttributes": {"namespace": "kube-system", "verb": "get", "resource": "pods"}}});
+                cluster.admin.call(&Request::create_json(ACCESS_REVIEWS, &review)).await.map(drop)
+            }
+            Operation::Selected => {
+                let change = json!({"data": {"tick": cluster.tick().to_string()}});
+                cluster.admin.call(&Request::patch(format!("{CONFIG_MAPS}/selected"), &change)).await.map(drop)
+            }
+            Operation::ExecSpdy | Operation::ExecWebSocket => {
+                self.session.as_ref().context("no session")?.lock().await.round_trip().await
+            }
         }
     }
 }
 
 const TABLE: &str = "application/json;as=Table;v=v1;g=meta.k8s.io";
+const METADATA: &str = "application/vnd.kubernetes.protobuf;as=PartialObjectMetadataList;v=v1;g=meta.k8s.io";
+const ACCESS_REVIEWS: &str = "/apis/authorization.k8s.io/v1/subjectaccessreviews";
+const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
+/// The number of a user's groups, and of watchers.
+const MANY: usize = 200;
 pub(crate) const WIDGETS: &str = "/apis/example.com/v1/namespaces/operator/widgets";
 
 pub(crate) fn apply(widget: usize, tick: usize) -> Request {
     let name = format!("widget-{widget}");
     Request::apply(format!("{WIDGETS}/{name}?fieldManager=operator&force=true"), &custom::widget(&name, tick))
+}
+
+/// Creates a ConfigMap, and watches of which only the first selects it.
+async fn watch_each_label(admin: &Client) -> Result<Watches> {
+    let selected = json!({"metadata": {"name": "selected", "labels": {"app": "0"}}});
+    admin.call(&Request::create_json(CONFIG_MAPS, &selected)).await?;
+    let (_, version) = watch::list(admin, CONFIG_MAPS).await?;
+    let mut watches = Watches::default();
+    // A connection has room for 100 streams.
+    let clients: Vec<_> = (0..MANY / 50).map(|_| admin.reconnected()).collect();
+    for (i, client) in clients.iter().cycle().take(MANY).enumerate() {
+        watches.add(client, format!("{CONFIG_MAPS}?labelSelector=app={i}"), Start::At(version.clone()));
+    }
+    watches.established().await?;
+    Ok(watches)
 }
 
 /// Creates the CRD, the operator's permissions, and as many widgets as there are nodes.

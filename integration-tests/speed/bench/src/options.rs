@@ -13,9 +13,9 @@ use crate::{
 
 const USAGE: &str = "\
 bench run [OPERATION...]   Measures operations on one server. By default, all of them:
-                             table openapi proxied list gzip-list watch-list lease node-status pod-status pod-get event
-                             apply pod-create binding pod-validated (a create under three webhooks) pod-mutated (under
-                             three more)
+                             table openapi metadata many-groups selected exec-spdy exec-websocket proxied list
+                             gzip-list watch-list lease node-status pod-status pod-get event apply pod-create binding
+                             pod-validated (a create under three webhooks) pod-mutated (under three more)
 bench cluster [PART...]    Compares this server, embedded and on etcd, with the Go server. By default, all parts:
                              operations baseline backup guards pods nodes crds owners
 bench patches [TARGET...]  Starts on large pods, and patches them under ten watchers, at --pod-rate [100] and then at

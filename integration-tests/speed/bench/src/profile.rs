@@ -71,6 +71,6 @@ async fn measure(cluster: &Cluster, name: &str, operation: Operation, options: &
         process.stop(Signal::INT).await?;
     }
     hook(&options.after).await?;
-    println!("{name:13} {cost}");
+    println!("{name:14} {cost}");
     Ok(())
 }

@@ -1,4 +1,5 @@
-//! An aggregated server that costs little and counts its connections. It has Go's limit of streams.
+//! An aggregated server that costs little and counts its connections. It has Go's limit of streams, and also stands in for
+//! a kubelet.
 
 use std::sync::{
     Arc,
@@ -25,6 +26,8 @@ use rustls::{ServerConfig, pki_types::PrivatePkcs8KeyDer};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio_rustls::TlsAcceptor;
 
+use crate::exec;
+
 pub(crate) const GET: &str = "/apis/shop.test/v1/carts/one";
 pub(super) const LIST: &str = "/apis/shop.test/v1/carts";
 pub(super) const WATCH: &str = "/apis/shop.test/v1/carts?watch=true";
@@ -33,7 +36,7 @@ pub(super) const LIST_BYTES: usize = 50_000_000;
 static TEXT: [u8; 100_000] = [b' '; _];
 
 pub(crate) struct Backend {
-    pub(super) port: u16,
+    pub(crate) port: u16,
     pub(super) dials: Arc<AtomicUsize>,
 }
 
@@ -66,7 +69,7 @@ async fn serve(acceptor: TlsAcceptor, stream: TcpStream) -> Result<()> {
     let stream = TokioIo::new(acceptor.accept(stream).await?);
     let mut builder = auto::Builder::new(TokioExecutor::new());
     builder.http2().max_concurrent_streams(1000).max_pending_accept_reset_streams(1000);
-    builder.serve_connection(stream, service_fn(answer)).await.map_err(anyhow::Error::from_boxed)
+    builder.serve_connection_with_upgrades(stream, service_fn(answer)).await.map_err(anyhow::Error::from_boxed)
 }
 
 type Body = StreamBody<BoxStream<'static, Result<Frame<Bytes>, !>>>;
@@ -74,6 +77,9 @@ type Body = StreamBody<BoxStream<'static, Result<Frame<Bytes>, !>>>;
 async fn answer(request: Request<Incoming>) -> http::Result<Response<Body>> {
     let head = Response::builder().header(header::CONTENT_TYPE, "application/json");
     let times = |count, text: &'static [u8]| stream::repeat(Bytes::from_static(text)).take(count).boxed();
+    if request.uri().path().starts_with("/exec/") {
+        return exec::accept(request, StreamBody::new(stream::empty().boxed()));
+    }
     let (head, pieces) = match request.uri().path_and_query().map_or("", |target| target.as_str()) {
         GET => (head.header(header::CONTENT_LENGTH, 1000), times(1, &TEXT[..1000])),
         LIST => (head, times(LIST_BYTES / TEXT.len(), &TEXT)),

@@ -39,6 +39,15 @@ fn run_creates_pods_under_webhooks() {
 }
 
 #[test]
+fn run_measures_the_requests_of_tools() {
+    let names = "table openapi metadata many-groups selected exec-spdy exec-websocket proxied";
+    let printed = bench(&format!("run {names} --nodes=1 --pods=1 --count=2"), tempfile::tempdir().unwrap().path());
+    for name in names.split(' ') {
+        assert!(printed.contains(&format!("\n{name} ")), "{name}: {printed}");
+    }
+}
+
+#[test]
 fn patches_reach_all_watchers() {
     let charts = tempfile::tempdir().unwrap();
     let markdown = bench("patches embedded --pods=3 --seconds=0.05 --count=4", charts.path());
