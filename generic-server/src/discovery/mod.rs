@@ -1,7 +1,7 @@
 //! API discovery: `/api`, `/apis`, and the paths below them. Documents are built from resource table rows and from
 //! other servers' contributions, and are cached until the rows change.
 //!
-//! A server turns its rows into [`Group`]s ([`groups_of`]); [`merge`] combines those of several servers; [`Documents`]
+//! A server turns its rows into [`Group`]s ([`groups_of`]); `merge` combines those of several servers; [`Documents`]
 //! holds the responses.
 
 mod document;

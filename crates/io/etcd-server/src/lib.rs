@@ -1,6 +1,6 @@
 //! etcd's v3 gRPC API over the embedded store: a single-member server for development, tests and single-node clusters.
 //!
-//! [`database::Database`] holds keys and their history, `services` implements the API, and [`Server`] accepts clients.
+//! `database` holds keys and their history, `services` implements the API, and [`Server`] accepts clients.
 //! The `etcd` binary accepts etcd's flags. There is no raft, so multi-member clusters are rejected.
 //!
 //! ```

@@ -39,7 +39,7 @@ pub enum Demand {
     /// It adds nothing, but a client replaces a large object. That takes no stored bytes. It may take memory, since a cache
     /// may hold only the old one compressed, and there it counts as [`Demand::Small`].
     Rewrite,
-    /// It adds at most [`HEADROOM`] bytes to an object. It passes until such writes have used up their reserve.
+    /// It adds at most `HEADROOM` bytes to an object. It passes until such writes have used up their reserve.
     Small,
     /// It creates an object, or adds more to one. A full store refuses it.
     Growth,

@@ -56,7 +56,7 @@ impl Remote {
         Ok(Remote { url: url.to_owned(), destination, catalog, own: None, keeps_history: false })
     }
 
-    /// Makes [`Remote::generation_of`] the default. Unlike a named generation, it is not followed through later
+    /// Makes `Remote::generation_of` the default. Unlike a named generation, it is not followed through later
     /// restarts, whose writes this store has never had.
     pub fn for_store(self, data_dir: &Path) -> Self {
         Remote { own: self.generation_of(data_dir).as_deref().and_then(GenerationId::parse), ..self }

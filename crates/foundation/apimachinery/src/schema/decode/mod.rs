@@ -74,7 +74,7 @@ pub(crate) fn decode_from(
     Decoder::new(origin).document(schema, value)
 }
 
-/// Like [`decode_from`] followed by [`try_apply_defaults`](super::try_apply_defaults). A built-in type takes one pass.
+/// Like `decode_from` followed by [`try_apply_defaults`](super::try_apply_defaults). A built-in type takes one pass.
 pub fn decode_defaulted(
     schema: &Schema,
     value: Value,

@@ -41,7 +41,7 @@ impl Semantics {
         Walk::new(at, false, self).value(schema, value, None, &Path::ROOT).into_errors()
     }
 
-    /// Like [`ratchet`](super::ratchet()), which is exact.
+    /// Like `ratchet`, which is exact.
     pub fn ratchet(self, schema: &Schema, old: &Value, new: &Value, at: &Path<'_>) -> (Vec<FieldError>, Duration) {
         let walk = Walk::new(at, false, self);
         let errors = walk.ratcheted(schema, new, Some(Old { value: old, schema }), &Path::ROOT).into_errors();
