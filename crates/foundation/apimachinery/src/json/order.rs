@@ -287,20 +287,6 @@ mod tests {
     }
 
     #[test]
-    fn unparsed_entries_are_ordered_like_parsed_ones() {
-        let entry = r#"{"a\"":[{"b":1}],"fieldsV1":{"k:{\"a\":\"}\"}":{}},"manager":"\u003c,","time":null,"z":{}}"#;
-        let text = format!(r#"{{"metadata":{{"managedFields":[{entry},{{}}],"ownerReferences":[{{"kind":"A"}}]}}}}"#);
-        let [lazy, eager] =
-            [crate::schema::decode_served(&text.clone().into()), decode(text.as_bytes())].map(|object| {
-                let mut out = Vec::new();
-                encode_part_into(&mut out, Part::Metadata, &object.expect("valid"), None);
-                String::from_utf8(out).expect("text")
-            });
-        assert_eq!(lazy, eager);
-        assert!(lazy.contains(r#"[{"manager":"\u003c,","time":null,"fieldsV1":{"#), "{lazy}");
-    }
-
-    #[test]
     fn members_that_no_struct_has_come_last() {
         check(r#"{"kind":"Status","apiVersion":"v1","code":404,"else":1}"#);
     }

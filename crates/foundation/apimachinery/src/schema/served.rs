@@ -82,6 +82,19 @@ mod tests {
     }
 
     #[test]
+    fn unparsed_entries_are_ordered_like_parsed_ones() {
+        let entry = r#"{"a\"":[{"b":1}],"fieldsV1":{"k:{\"a\":\"}\"}":{}},"manager":"\u003c,","time":null,"z":{}}"#;
+        let text = format!(r#"{{"metadata":{{"managedFields":[{entry},{{}}],"ownerReferences":[{{"kind":"A"}}]}}}}"#);
+        let [lazy, eager] = [decode_served(&text.clone().into()), json::decode(text.as_bytes())].map(|object| {
+            let mut out = Vec::new();
+            json::encode_part_into(&mut out, json::Part::Metadata, &object.expect("valid"), None);
+            String::from_utf8(out).expect("text")
+        });
+        assert_eq!(lazy, eager);
+        assert!(lazy.contains(r#"[{"manager":"\u003c,","time":null,"fieldsV1":{"#), "{lazy}");
+    }
+
+    #[test]
     fn equals_the_eager_parser() {
         let deep = format!(r#"{{"metadata":{{"a":1}},"z":{}1{}}}"#, "[".repeat(100), "]".repeat(100));
         for text in [
