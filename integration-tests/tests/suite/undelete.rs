@@ -245,6 +245,24 @@ fn definition_comes_back_with_its_dependents() {
 }
 
 #[test]
+fn second_deletion_of_a_definition_collects_newer_dependents() {
+    let (mut server, definition) = (Server::prepare(), format!("{CRDS}/{WIDGETS}"));
+    // The collector sees neither deletion, so it has only the store's record of them.
+    server.set_arguments(&["--controllers=namespace-controller"]);
+    server.run();
+    define_widgets(&server);
+    let widget = make(&server, ("x.io/v1", "Widget"), "default/owner", &[], json!({}));
+    delete(&server, &definition);
+    undelete(&server, &["crd", WIDGETS]).unwrap();
+    let dependent = path_of(&make(&server, KINDS[0], "default/dependent", &[&widget], json!({})));
+    delete(&server, &definition);
+    server.kill();
+    server.set_arguments(&["--controllers=*"]);
+    server.run();
+    server.in_the_end("the dependent goes", || !exists(&server, &dependent));
+}
+
+#[test]
 #[ignore = "slow"]
 fn kills_leave_all_or_nothing() {
     let mut server = start(&["--history=1h"]);

@@ -133,6 +133,8 @@ impl Undelete {
             values.push((object.place.key.clone(), value));
         }
         self.snapshots.check_guard()?;
+        // If the commit then fails, the collector only spares more dependents.
+        planner.remove_tombstone().await?;
         match addition.commit(values).await {
             Err(Error::Conflict { .. }) => Ok(false),
             written => written.map(|()| true).map_err(failed),

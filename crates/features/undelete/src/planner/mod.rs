@@ -114,6 +114,15 @@ impl<'a> Planner<'a> {
         self.describe().await
     }
 
+    /// Removes the record of the deletion, if a CRD comes back.
+    pub(crate) async fn remove_tombstone(&mut self) -> Result<(), Status> {
+        let definition = self.returning.first().filter(|first| first.place.is(DEFINITIONS));
+        match definition.zip(self.present.registry(DEFINITIONS)) {
+            Some((definition, registry)) => registry.forget_deleted_kind(&definition.content.value()).await,
+            None => Ok(()),
+        }
+    }
+
     /// Refuses a source that does not fit the server. Returns whether the target exists again.
     async fn check_source(&mut self) -> Result<bool, Status> {
         let Job { order, target, selection, .. } = self.job;

@@ -36,13 +36,11 @@ impl Lister {
             "plural" => text(&["spec", "names", "plural"]),
             "scope" => text(&["spec", "scope"]),
         };
-        let is_same =
-            |found: &KeyValue| scan::text(&found.value, &["uid"]).is_some_and(|uid| uid == text(&["metadata", "uid"]));
         let key = self.tombstone_key(group, kind);
         loop {
             let (found, revision) = self.store.get(&key).await.map_err(failed)?;
             let expect = match found {
-                Some(found) if is_same(&found) => return Ok(()),
+                Some(found) if is_of(&found, definition) => return Ok(()),
                 Some(found) => Expect::Revision(found.mod_revision),
                 None => Expect::Absent,
             };
@@ -53,6 +51,16 @@ impl Lister {
                 written => return written.map(drop).map_err(failed),
             }
         }
+    }
+
+    /// Removes the tombstone of a CRD that is about to come back with its UID. Its next deletion would otherwise pass for
+    /// the recorded one, and spare the dependents that are newer than that.
+    #[boxed::future]
+    pub async fn forget_deleted_kind(&self, definition: &Value) -> Result<(), Status> {
+        let text = |path: &[&str]| definition.str_at(path).unwrap_or_default();
+        let key = self.tombstone_key(text(&["spec", "group"]), text(&["status", "acceptedNames", "kind"]));
+        let Some(found) = self.read_key(&key).await?.filter(|found| is_of(found, definition)) else { return Ok(()) };
+        Purpose::Server.of(self.store.delete(&key, found.mod_revision)).await.map(drop).map_err(failed)
     }
 
     /// Returns whether an owner's CRD was deleted after the time and the revision at which a dependent was `created`, and
@@ -91,6 +99,11 @@ impl Lister {
     async fn read_key(&self, key: &str) -> Result<Option<KeyValue>, Status> {
         self.store.get(key).await.map(|(found, _)| found).map_err(failed)
     }
+}
+
+/// Returns whether a stored tombstone is that of this very CRD.
+fn is_of(tombstone: &KeyValue, definition: &Value) -> bool {
+    scan::text(&tombstone.value, &["uid"]).is_some_and(|uid| Some(&*uid) == definition.str_at(&["metadata", "uid"]))
 }
 
 /// Returns whether a tombstone, stored at a revision, is known to be later than a dependent's creation.
