@@ -73,7 +73,7 @@ END
     retry kubectl create configmap older
     inside dpkg --install /package.deb | grep "overrides this package's unit"
     inside systemctl restart kube-apiserver
-    retry is_allowed
+    retry has_rbac
     rm root/etc/systemd/system/kube-apiserver.service
     inside sh -c 'systemctl daemon-reload && systemctl reenable kube-apiserver && systemctl restart kube-apiserver'
     [ "$(service_property User)" = _kube-apiserver ]
