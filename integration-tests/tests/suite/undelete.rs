@@ -90,9 +90,9 @@ fn widget_version(name: &str, is_stored: bool, properties: Value) -> Value {
     version
 }
 
-fn define_widgets(server: &Server) {
+fn define_widgets(server: &Server) -> Value {
     let versions = [widget_version("v1", true, json!({"size": {"type": "integer"}}))];
-    server.made(CRDS, crd::definition(WIDGETS, "Widget", "Namespaced", &versions));
+    server.made(CRDS, crd::definition(WIDGETS, "Widget", "Namespaced", &versions))
 }
 
 fn patch(server: &Server, path: &str, patch: Value) {
@@ -246,20 +246,25 @@ fn definition_comes_back_with_its_dependents() {
 
 #[test]
 fn second_deletion_of_a_definition_collects_newer_dependents() {
-    let (mut server, definition) = (Server::prepare(), format!("{CRDS}/{WIDGETS}"));
-    // The collector sees neither deletion, so it has only the store's record of them.
-    server.set_arguments(&["--controllers=namespace-controller"]);
-    server.run();
-    define_widgets(&server);
-    let widget = make(&server, ("x.io/v1", "Widget"), "default/owner", &[], json!({}));
-    delete(&server, &definition);
-    undelete(&server, &["crd", WIDGETS]).unwrap();
-    let dependent = path_of(&make(&server, KINDS[0], "default/dependent", &[&widget], json!({})));
-    delete(&server, &definition);
-    server.kill();
-    server.set_arguments(&["--controllers=*"]);
-    server.run();
-    server.in_the_end("the dependent goes", || !exists(&server, &dependent));
+    for is_established in [true, false] {
+        let (mut server, definition) = (Server::prepare(), format!("{CRDS}/{WIDGETS}"));
+        // The collector sees neither deletion, so it has only the store's record of them.
+        server.set_arguments(&["--controllers=namespace-controller"]);
+        server.run();
+        let created = define_widgets(&server);
+        let widget = make(&server, ("x.io/v1", "Widget"), "default/owner", &[], json!({}));
+        delete(&server, &definition);
+        let early = format!("--revision={}", created["metadata"]["resourceVersion"].as_str().unwrap());
+        let arguments = ["crd", WIDGETS, &early];
+        undelete(&server, &arguments[..if is_established { 2 } else { 3 }]).unwrap();
+        server.in_the_end("widgets", || exists(&server, "/apis/x.io/v1/widgets"));
+        let dependent = path_of(&make(&server, KINDS[0], "default/dependent", &[&widget], json!({})));
+        delete(&server, &definition);
+        server.kill();
+        server.set_arguments(&["--controllers=*"]);
+        server.run();
+        server.in_the_end("the dependent goes", || !exists(&server, &dependent));
+    }
 }
 
 #[test]

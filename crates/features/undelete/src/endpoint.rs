@@ -133,12 +133,15 @@ impl Undelete {
             values.push((object.place.key.clone(), value));
         }
         self.snapshots.check_guard()?;
-        // If the commit then fails, the collector only spares more dependents.
-        planner.remove_tombstone().await?;
         match addition.commit(values).await {
-            Err(Error::Conflict { .. }) => Ok(false),
-            written => written.map(|()| true).map_err(failed),
+            Err(Error::Conflict { .. }) => return Ok(false),
+            written => written.map_err(failed)?,
         }
+        // The objects are back in any case, and an outdated tombstone only makes the collector spare some.
+        if let Err(status) = planner.remove_tombstone().await {
+            tracing::warn!(error = status.message, "failed to remove the tombstone of a CRD that is back");
+        }
+        Ok(true)
     }
 }
 

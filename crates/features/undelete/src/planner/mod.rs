@@ -114,7 +114,7 @@ impl<'a> Planner<'a> {
         self.describe().await
     }
 
-    /// Removes the record of the deletion, if a CRD comes back.
+    /// Removes the record of the deletion, if a CRD has come back.
     pub(crate) async fn remove_tombstone(&mut self) -> Result<(), Status> {
         let definition = self.returning.first().filter(|first| first.place.is(DEFINITIONS));
         match definition.zip(self.present.registry(DEFINITIONS)) {

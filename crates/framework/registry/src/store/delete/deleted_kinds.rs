@@ -53,12 +53,14 @@ impl Lister {
         }
     }
 
-    /// Removes the tombstone of a CRD that is about to come back with its UID. Its next deletion would otherwise pass for
+    /// Removes the tombstone of a CRD that has come back with its UID. Its next deletion would otherwise pass for
     /// the recorded one, and spare the dependents that are newer than that.
     #[boxed::future]
     pub async fn forget_deleted_kind(&self, definition: &Value) -> Result<(), Status> {
         let text = |path: &[&str]| definition.str_at(path).unwrap_or_default();
-        let key = self.tombstone_key(text(&["spec", "group"]), text(&["status", "acceptedNames", "kind"]));
+        // It may be back as it was before its names were accepted.
+        let accepted = Some(text(&["status", "acceptedNames", "kind"])).filter(|kind| !kind.is_empty());
+        let key = self.tombstone_key(text(&["spec", "group"]), accepted.unwrap_or(text(&["spec", "names", "kind"])));
         let Some(found) = self.read_key(&key).await?.filter(|found| is_of(found, definition)) else { return Ok(()) };
         Purpose::Server.of(self.store.delete(&key, found.mod_revision)).await.map(drop).map_err(failed)
     }
