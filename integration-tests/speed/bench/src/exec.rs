@@ -1,24 +1,23 @@
-//! `kubectl exec` of a command that echoes its input, with the kubelet's side of it.
+//! `kubectl exec` of a command that echoes its input.
 
 use anyhow::{Context as _, Result, ensure};
-use http::{Method, Request, Response, StatusCode, header};
-use hyper::{body::Incoming, upgrade::Upgraded};
+use http::Method;
+use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
 use serde_json::json;
 use streaming::spdy::{self, Connection, Headers, StreamReader, StreamWriter};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, BufReader, ReadHalf, WriteHalf};
 
 use crate::{
-    client,
+    client::Request,
     cluster::{Cluster, NODES},
     objects::node,
-    proxy::backend::Backend,
+    proxy::{backend::Backend, kubelet::VERSION},
 };
 
 /// The input of one round trip is this many frames of `FRAME`, which has the size of kubectl's.
 const FRAMES: usize = 4;
 static FRAME: [u8; 32 << 10] = [0; _];
-const VERSION: (&str, &str) = ("x-stream-protocol-version", "v4.channel.k8s.io");
 
 type Socket = BufReader<TokioIo<Upgraded>>;
 
@@ -89,36 +88,7 @@ async fn path(cluster: &Cluster) -> Result<String> {
     let status = json!({"status": {"addresses": [{"type": "InternalIP", "address": "127.0.0.1"}],
         "daemonEndpoints": {"kubeletEndpoint": {"Port": Backend::start()?.port}}}});
     let of_node = format!("{NODES}/{}/status", node::name(pod.node));
-    let patch = client::Request::write(Method::PATCH, of_node, "application/merge-patch+json", status.to_string());
+    let patch = Request::write(Method::PATCH, of_node, "application/merge-patch+json", status.to_string());
     cluster.write(&cluster.admin, &patch).await?;
     Ok(format!("{}/exec?command=cat&stdin=true&stdout=true", pod.path()))
-}
-
-/// Accepts the server's upgrade, as a kubelet.
-pub(crate) fn accept<B>(request: Request<Incoming>, empty: B) -> http::Result<Response<B>> {
-    // The client notices a failure.
-    tokio::spawn(echo(request));
-    Response::builder()
-        .status(StatusCode::SWITCHING_PROTOCOLS)
-        .header(header::CONNECTION, "Upgrade")
-        .header(header::UPGRADE, spdy::PROTOCOL)
-        .header(VERSION.0, VERSION.1)
-        .body(empty)
-}
-
-async fn echo(request: Request<Incoming>) -> Result<()> {
-    let (_connection, mut opened) = Connection::server(TokioIo::new(hyper::upgrade::on(request).await?));
-    let mut next = async |kind: &str| loop {
-        let stream = opened.next().await.context("a stream is missing")?;
-        stream.accept().await?;
-        if stream.headers.get("streamtype") == Some(kind) {
-            return anyhow::Ok(stream.split());
-        }
-    };
-    let (mut input, _) = next("stdin").await?;
-    let (_, output) = next("stdout").await?;
-    while let Some(piece) = input.next().await {
-        output.write(piece).await?;
-    }
-    Ok(())
 }

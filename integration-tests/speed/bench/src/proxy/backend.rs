@@ -26,7 +26,7 @@ use rustls::{ServerConfig, pki_types::PrivatePkcs8KeyDer};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio_rustls::TlsAcceptor;
 
-use crate::exec;
+use super::kubelet;
 
 pub(crate) const GET: &str = "/apis/shop.test/v1/carts/one";
 pub(super) const LIST: &str = "/apis/shop.test/v1/carts";
@@ -78,7 +78,7 @@ async fn answer(request: Request<Incoming>) -> http::Result<Response<Body>> {
     let head = Response::builder().header(header::CONTENT_TYPE, "application/json");
     let times = |count, text: &'static [u8]| stream::repeat(Bytes::from_static(text)).take(count).boxed();
     if request.uri().path().starts_with("/exec/") {
-        return exec::accept(request, StreamBody::new(stream::empty().boxed()));
+        return kubelet::accept(request, StreamBody::new(stream::empty().boxed()));
     }
     let (head, pieces) = match request.uri().path_and_query().map_or("", |target| target.as_str()) {
         GET => (head.header(header::CONTENT_LENGTH, 1000), times(1, &TEXT[..1000])),

@@ -1,6 +1,7 @@
 //! `bench proxy`: requests to an aggregated server, through this server, the Go server and nginx.
 
 pub(crate) mod backend;
+pub(crate) mod kubelet;
 
 use std::{
     fs,
