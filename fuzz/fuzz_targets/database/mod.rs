@@ -36,7 +36,7 @@ fn intact() -> anyhow::Result<Vec<u8>> {
         write.open_table(VALUES)?.insert(revision, &*value)?;
     }
     write.commit()?;
-    database.compact()?;
+    database.compact(redb::CompactionMode::Balanced)?;
     drop(database);
     Ok(std::fs::read(file)?)
 }
