@@ -11,10 +11,10 @@ use serde_json::{Value, json};
 const CONFIGMAPS: &str = "/api/v1/namespaces/default/configmaps";
 
 /// A small dedicated file system. Mounting it requires root, if only in a user namespace.
-struct Small(tempfile::TempDir);
+pub(crate) struct Small(tempfile::TempDir);
 
 impl Small {
-    fn mount(size: &str) -> Small {
+    pub(crate) fn mount(size: &str) -> Small {
         let folder = tempfile::tempdir().expect("a folder");
         let mounted = Command::new("mount")
             .args(["-t", "tmpfs", "-o", &format!("size={size}"), "tmpfs"])
@@ -25,7 +25,7 @@ impl Small {
         Small(folder)
     }
 
-    fn path(&self, name: &str) -> PathBuf {
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
         self.0.path().join(name)
     }
 }

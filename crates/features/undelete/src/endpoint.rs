@@ -69,6 +69,9 @@ impl Undelete {
         }
         self.snapshots.check_guard()?;
         let addition = self.store.begin_addition().await.map_err(failed)?;
+        if !job.order.has_snapshot {
+            addition.keep_history();
+        }
         let plan = self.add(&job, &addition).await?;
         drop(addition);
         // It is done, also if it has brought back a definition that cannot be served.

@@ -1,15 +1,19 @@
 //! Snapshots, backups and continuous backups as sources.
 
-use std::fs;
+use std::{fs, io};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use integration_tests::Server;
 use serde_json::json;
 
 use super::{
-    TEAM, assert_has, define_widgets, delete, generate, make_namespace, start, state, undelete, without_versions,
+    KINDS, TEAM, assert_has, define_widgets, delete, generate, make, make_namespace, start, state, undelete,
+    without_versions,
 };
-use crate::continuous::{IDENTITY, recipient_flag, run, wait_for_upload};
+use crate::{
+    continuous::{IDENTITY, recipient_flag, run, wait_for_upload},
+    disk::Small,
+};
 
 fn fill(server: &Server, seed: u64) {
     define_widgets(server);
@@ -21,6 +25,34 @@ pub(super) fn snapshot(server: &Server) -> String {
     let file = server.dir().join("snapshot");
     fs::write(&file, server.request("GET", "/debug/storage/snapshot", None).body).expect("written");
     format!("--from={}", file.display())
+}
+
+#[test]
+#[ignore = "mounts a file system; `make test-extended` runs it in a user namespace"]
+fn a_full_disk_leaves_the_history_for_a_second_attempt() {
+    // A Service's address is written before the objects.
+    for has_service in [false, true] {
+        let disk = Small::mount("100m");
+        let mut server = Server::prepare();
+        server.set_data(disk.path("data"));
+        server.set_arguments(&["--controllers=*"]);
+        server.run();
+        make_namespace(&server, "team");
+        if has_service {
+            make(&server, KINDS[3], "team/service", &[], json!({"spec": {"ports": [{"port": 80}]}}));
+        }
+        for n in 0..8 {
+            make(&server, KINDS[0], &format!("team/{n}"), &[], json!({"data": {"k": "x".repeat(600_000)}}));
+        }
+        let before = without_versions(state(&server, "team"));
+        delete(&server, TEAM);
+        let filled = io::copy(&mut io::repeat(1), &mut fs::File::create(disk.path("filler")).expect("a file"));
+        assert_eq!(filled.unwrap_err().kind(), io::ErrorKind::StorageFull);
+        assert_has(&undelete(&server, &["namespace", "team"]).unwrap_err(), &["out of space"]);
+        fs::remove_file(disk.path("filler")).expect("removed");
+        undelete(&server, &["namespace", "team"]).unwrap();
+        assert!(without_versions(state(&server, "team")) == before, "the objects differ");
+    }
 }
 
 #[test]

@@ -1,6 +1,9 @@
 //! Adds keys of an earlier state to a running store. It is a restore that leaves everything else alone.
 
-use std::{collections::HashMap, sync::Arc};
+use std::{
+    collections::HashMap,
+    sync::{Arc, atomic::Ordering::Relaxed},
+};
 
 use bytes::Bytes;
 use tokio::sync::oneshot;
@@ -30,7 +33,19 @@ impl Embedded {
     }
 }
 
+impl Drop for Addition {
+    fn drop(&mut self) {
+        self.shared.room.keeps_history.store(false, Relaxed);
+    }
+}
+
 impl Addition {
+    /// Until the addition ends, a full store refuses new keys instead of compacting early. That might not make enough
+    /// room, and would leave a second attempt nothing to read.
+    pub fn keep_history(&self) {
+        self.shared.room.keeps_history.store(true, Relaxed);
+    }
+
     /// Creates these keys at consecutive revisions, in one commit that is atomic across crashes. Watches see each.
     ///
     /// Fails with [`Error::Conflict`] if one of them exists, or with the store's write errors, and then changes nothing.

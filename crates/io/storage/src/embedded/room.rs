@@ -1,6 +1,9 @@
 //! Decides whether the disk and the memory have room for a write, by the rule in [`crate::growth`].
 
-use std::{path::Path, sync::atomic::AtomicU64};
+use std::{
+    path::Path,
+    sync::atomic::{AtomicBool, AtomicU64},
+};
 
 use super::{
     Shared,
@@ -23,11 +26,18 @@ pub(crate) struct Room {
     pub(crate) memory: Sampler,
     /// The revision up to which a continuous backup has read the log, or 0 without one.
     pub(crate) shipped: AtomicU64,
+    /// Whether an addition takes its keys from the history.
+    pub(crate) keeps_history: AtomicBool,
 }
 
 impl Room {
     pub(crate) fn new(dir: &Path, shipped: Revision) -> Room {
-        Room { pages: FreePages::new(), memory: Sampler::new(dir), shipped: AtomicU64::new(shipped) }
+        Room {
+            pages: FreePages::new(),
+            memory: Sampler::new(dir),
+            shipped: AtomicU64::new(shipped),
+            keeps_history: AtomicBool::new(false),
+        }
     }
 }
 
