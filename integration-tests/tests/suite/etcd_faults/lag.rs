@@ -97,6 +97,8 @@ fn denials_wait_without_a_seat() {
     let allowed = || get(&format!("{MAPS}/a?resourceVersion=0"));
     server.in_the_end("the grant", || allowed() == 200 && review("configmaps") == 201);
 
+    // A lag in a watch's first second may not last, and the denials would then be right.
+    thread::sleep(Duration::from_secs(2));
     is_lagging.store(true, SeqCst);
     bind("bob");
     thread::scope(|scope| {
