@@ -70,7 +70,7 @@ impl Undelete {
         self.snapshots.check_guard()?;
         let addition = self.store.begin_addition().await.map_err(failed)?;
         if !job.order.has_snapshot {
-            addition.keep_history_from(job.chosen.revision);
+            addition.keep_history();
         }
         let plan = self.add(&job, &addition).await?;
         drop(addition);

@@ -7,7 +7,7 @@ use integration_tests::Server;
 use serde_json::json;
 
 use super::{
-    KINDS, TEAM, assert_has, define_widgets, delete, generate, make, make_namespace, path_of, start, state, undelete,
+    KINDS, TEAM, assert_has, define_widgets, delete, generate, make, make_namespace, start, state, undelete,
     without_versions,
 };
 use crate::{
@@ -29,38 +29,34 @@ pub(super) fn snapshot(server: &Server) -> String {
 
 #[test]
 #[ignore = "mounts a file system; `make test-extended` runs it in a user namespace"]
-fn a_full_disk_gives_up_only_older_history() {
+fn a_full_disk_leaves_the_history_for_a_second_attempt() {
     // A Service's address is written before the objects.
-    for (has_service, older_objects, is_enough) in [(false, 3, false), (true, 3, false), (false, 70, true)] {
+    for has_service in [false, true] {
         let disk = Small::mount("200m");
         let mut server = Server::prepare();
         server.set_data(disk.path("data"));
         server.set_arguments(&["--controllers=*"]);
         server.run();
-        let make_large = |place: &str| make(&server, KINDS[0], place, &[], json!({"data": {"k": "x".repeat(600_000)}}));
-        for _ in 0..older_objects {
-            delete(&server, &path_of(&make_large("default/older")));
-        }
-        make_namespace(&server, "team");
-        if has_service {
-            make(&server, KINDS[3], "team/service", &[], json!({"spec": {"ports": [{"port": 80}]}}));
-        }
-        for n in 0..8 {
-            make_large(&format!("team/{n}"));
-        }
-        let before = without_versions(state(&server, "team"));
-        delete(&server, TEAM);
+        let deleted = ["earlier", "team"].map(|name| {
+            make_namespace(&server, name);
+            if has_service {
+                make(&server, KINDS[3], &format!("{name}/service"), &[], json!({"spec": {"ports": [{"port": 80}]}}));
+            }
+            for n in 0..8 {
+                make(&server, KINDS[0], &format!("{name}/{n}"), &[], json!({"data": {"k": "x".repeat(600_000)}}));
+            }
+            let before = without_versions(state(&server, name));
+            delete(&server, &format!("/api/v1/namespaces/{name}"));
+            (name, before)
+        });
         let filled = io::copy(&mut io::repeat(1), &mut fs::File::create(disk.path("filler")).expect("a file"));
         assert_eq!(filled.unwrap_err().kind(), io::ErrorKind::StorageFull);
-        if !is_enough {
-            assert_has(&undelete(&server, &["namespace", "team"]).unwrap_err(), &["out of space"]);
-            fs::remove_file(disk.path("filler")).expect("removed");
+        assert_has(&undelete(&server, &["namespace", "team"]).unwrap_err(), &["out of space"]);
+        fs::remove_file(disk.path("filler")).expect("removed");
+        for (name, before) in deleted {
+            undelete(&server, &["namespace", name]).unwrap();
+            assert!(without_versions(state(&server, name)) == before, "the objects of {name} differ");
         }
-        // A write waits only so long for room, which a busy machine may need.
-        let attempt =
-            || undelete(&server, &["namespace", "team"]).inspect_err(|why| assert_has(why, &["out of space"]));
-        assert!((0..10).any(|_| attempt().is_ok()), "it is still refused");
-        assert!(without_versions(state(&server, "team")) == before, "the objects differ");
     }
 }
 

@@ -15,7 +15,7 @@ use super::{
     request::Request,
     writer::Writer,
 };
-use crate::{Error, Revision, restores::Restoring};
+use crate::{Error, restores::Restoring};
 
 /// The time in which keys are added. Every [`RestoreHold`](crate::RestoreHold) waits until it is dropped.
 pub struct Addition {
@@ -35,15 +35,15 @@ impl Embedded {
 
 impl Drop for Addition {
     fn drop(&mut self) {
-        self.shared.room.kept.store(Revision::MAX, Relaxed);
+        self.shared.room.keeps_history.store(false, Relaxed);
     }
 }
 
 impl Addition {
-    /// Until the addition ends, a full store does not compact beyond this revision for new keys. That might not make
-    /// enough room, and would leave a second attempt nothing to read.
-    pub fn keep_history_from(&self, revision: Revision) {
-        self.shared.room.kept.store(revision, Relaxed);
+    /// Until the addition ends, a full store refuses new keys instead of compacting early. That might not make enough
+    /// room, and would leave a second attempt nothing to read. Older history stays too, as it may hold another deletion.
+    pub fn keep_history(&self) {
+        self.shared.room.keeps_history.store(true, Relaxed);
     }
 
     /// Creates these keys at consecutive revisions, in one commit that is atomic across crashes. Watches see each.

@@ -1,6 +1,9 @@
 //! Decides whether the disk and the memory have room for a write, by the rule in [`crate::growth`].
 
-use std::{path::Path, sync::atomic::AtomicU64};
+use std::{
+    path::Path,
+    sync::atomic::{AtomicBool, AtomicU64},
+};
 
 use super::{
     Shared,
@@ -23,8 +26,8 @@ pub(crate) struct Room {
     pub(crate) memory: Sampler,
     /// The revision up to which a continuous backup has read the log, or 0 without one.
     pub(crate) shipped: AtomicU64,
-    /// The revision that an addition takes its keys from, or the highest without one.
-    pub(crate) kept: AtomicU64,
+    /// Whether an addition takes its keys from the history.
+    pub(crate) keeps_history: AtomicBool,
 }
 
 impl Room {
@@ -33,7 +36,7 @@ impl Room {
             pages: FreePages::new(),
             memory: Sampler::new(dir),
             shipped: AtomicU64::new(shipped),
-            kept: AtomicU64::new(Revision::MAX),
+            keeps_history: AtomicBool::new(false),
         }
     }
 }

@@ -268,8 +268,9 @@ impl Writer {
 
     /// Returns false if the owner of the store compacts it, or has asked for a history that no new object may displace.
     fn may_shorten_history(&self, demand: Demand) -> bool {
-        let options = &self.shared.options;
-        !options.compaction_interval.is_zero() && (demand != Demand::Growth || options.history.is_zero())
+        let Shared { options, room, .. } = &*self.shared;
+        let is_asked_for = !options.history.is_zero() || room.keeps_history.load(Relaxed);
+        !options.compaction_interval.is_zero() && (demand != Demand::Growth || !is_asked_for)
     }
 
     fn may_compact_early(&self, demand: Demand, shortage: Shortage, is_in_files: bool) -> bool {
@@ -292,9 +293,6 @@ impl Writer {
         let mut target = oldest + newest.saturating_sub(oldest).div_ceil(2);
         if need.demand != Demand::Essential || self.shared.shortage(need).is_none() {
             target = target.min(self.shipped());
-        }
-        if need.demand == Demand::Growth {
-            target = target.min(self.shared.room.kept.load(Relaxed));
         }
         if target <= oldest {
             return false;
