@@ -92,10 +92,11 @@ impl Undelete {
         let live = check_target(&mut self.present().await?, &order, &target).await?;
         let (store, layout, snapshot) = (self.store.clone(), self.layout.clone(), snapshot.map(Path::to_owned));
         let read = move || {
-            let own = Past { history: History::of_store(&store), layout: layout.clone(), keyring: None };
+            let past = |history, keyring| Past { history, store: store.clone(), layout: layout.clone(), keyring };
+            let own = past(History::of_store(&store), None);
             let open = |path: PathBuf| {
                 let history = History::of_snapshot(&path).map_err(failed)?;
-                Ok::<_, Status>(Past { history, layout, keyring: keys_in(&path)? })
+                Ok::<_, Status>(past(history, keys_in(&path)?))
             };
             let sent = snapshot.map(open).transpose()?;
             let past = sent.as_ref().unwrap_or(&own);
@@ -133,6 +134,7 @@ impl Undelete {
         let mut values = Vec::with_capacity(planner.returning.len());
         for object in &planner.returning {
             let value = self.layout.to_store(&object.place, object.content.stored.clone()).await?;
+            self.store.count_gathered(value.len()).map_err(failed)?;
             values.push((object.place.key.clone(), value));
         }
         self.snapshots.check_guard()?;

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use registry::Backing;
 use storage::{
     Revision,
-    embedded::History,
+    embedded::{Embedded, History},
     encrypt::{self, Keyring},
 };
 use tokio::runtime::Handle;
@@ -82,6 +82,8 @@ impl Layout {
 /// The source of an order. Reading it blocks.
 pub(crate) struct Past {
     pub(crate) history: History,
+    /// The store whose memory bounds what is read.
+    pub(crate) store: Arc<Embedded>,
     pub(crate) layout: Arc<Layout>,
     /// The keys that came with a backup. The server's are tried where these fail, as for a KMS.
     pub(crate) keyring: Option<Keyring>,
@@ -95,13 +97,15 @@ impl Past {
         visit: &mut dyn FnMut(usize, Read),
     ) -> Result<(), Status> {
         let revisions: Vec<_> = writes.iter().map(|(revision, _)| *revision).collect();
+        let mut room = Ok(());
         let mut read = |at: usize, stored: Option<Bytes>| {
-            visit(
-                at,
-                stored.ok_or_else(|| "its value is damaged".to_owned()).and_then(|it| self.read(writes[at].1, it)),
-            );
+            if room.is_ok() {
+                room = self.store.count_gathered(stored.as_ref().map_or(0, Bytes::len));
+                let stored = stored.ok_or_else(|| "its value is damaged".to_owned());
+                visit(at, stored.and_then(|stored| self.read(writes[at].1, stored)));
+            }
         };
-        self.history.values(&revisions, &mut read).map_err(failed)
+        self.history.values(&revisions, &mut read).and(room).map_err(failed)
     }
 
     fn read(&self, place: &Place, stored: Bytes) -> Read {

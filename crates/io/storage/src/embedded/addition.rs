@@ -13,9 +13,10 @@ use super::{
     batch::{Batch, Writes},
     format,
     request::Request,
+    room::Shortage,
     writer::Writer,
 };
-use crate::{Error, restores::Restoring};
+use crate::{Error, growth::Demand, restores::Restoring};
 
 /// The time in which keys are added. Every [`RestoreHold`](crate::RestoreHold) waits until it is dropped.
 pub struct Addition {
@@ -30,6 +31,16 @@ impl Embedded {
         let addition = Addition { shared: self.shared.clone(), _restoring: self.shared.restore_gate.enter().await };
         addition.commit(Vec::new()).await?;
         Ok(addition)
+    }
+
+    /// Counts bytes that are gathered for an addition, and fails with [`Error::NoSpace`] before they use up the memory.
+    /// They may draw on the reserve, so that a full store can still plan a small addition.
+    pub fn count_gathered(&self, bytes: usize) -> Result<(), Error> {
+        self.shared.room.memory.add(bytes as u64);
+        match self.shared.memory() {
+            Some(sample) if !sample.takes(Demand::Small, 0) => Err(self.shared.refusal(Shortage::Memory(sample))),
+            _ => Ok(()),
+        }
     }
 }
 
