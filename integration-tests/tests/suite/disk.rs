@@ -1,7 +1,7 @@
 //! The embedded store's disk when full, in use by another process, written by a newer version, or corrupt.
 
 mod damage;
-mod full;
+pub(crate) mod full;
 
 use std::{fs, path::PathBuf, process::Command};
 

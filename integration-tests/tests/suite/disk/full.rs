@@ -143,7 +143,7 @@ fn ext4_can_be_emptied_after_a_kill() {
 }
 
 /// Makes the next start see a machine with this much memory.
-fn use_machine_of(server: &mut Server, mebibytes: u64) {
+pub(crate) fn use_machine_of(server: &mut Server, mebibytes: u64) {
     let (meminfo, wrapper) = (server.dir().join("meminfo"), server.dir().join("on-small-machine"));
     fs::write(&meminfo, format!("MemTotal: {} kB\n", mebibytes << 10)).expect("written");
     let inner = format!("mount --bind {} /proc/meminfo && exec {} \"$@\"", meminfo.display(), binary().display());

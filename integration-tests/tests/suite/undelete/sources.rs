@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     continuous::{IDENTITY, recipient_flag, run, wait_for_upload},
-    disk::Small,
+    disk::{Small, full::use_machine_of},
 };
 
 fn fill(server: &Server, seed: u64) {
@@ -25,6 +25,34 @@ pub(super) fn snapshot(server: &Server) -> String {
     let file = server.dir().join("snapshot");
     fs::write(&file, server.request("GET", "/debug/storage/snapshot", None).body).expect("written");
     format!("--from={}", file.display())
+}
+
+#[test]
+#[ignore = "needs user namespaces"]
+fn objects_beyond_the_memory_are_refused_while_they_are_read() {
+    let mut server = start(&[]);
+    make_namespace(&server, "team");
+    for n in 0..300 {
+        make(&server, KINDS[0], &format!("team/{n}"), &[], json!({"data": {"k": "x".repeat(600_000)}}));
+    }
+    delete(&server, TEAM);
+    server.kill();
+    use_machine_of(&mut server, 128);
+    server.run();
+    let peak_mib = || {
+        let status = fs::read_to_string(format!("/proc/{}/status", server.pid().expect("it runs"))).expect("procfs");
+        let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).expect("it has memory");
+        line.trim().trim_end_matches(" kB").parse::<u64>().expect("a number") >> 10
+    };
+    let before = peak_mib();
+    let plan = undelete(&server, &["namespace", "team", "--dry-run"]);
+    let grown = peak_mib() - before;
+    assert!(grown < 128, "grew by {grown} MiB");
+    assert_has(&plan.unwrap_err(), &["give the server more memory"]);
+    server.kill();
+    use_machine_of(&mut server, 1024);
+    server.run();
+    assert_has(&undelete(&server, &["namespace", "team"]).unwrap(), &["Brought back 303 objects"]);
 }
 
 #[test]
