@@ -20,9 +20,6 @@ use crate::{
     },
 };
 
-/// The number of values that are read from a running store at a time.
-const CHUNK: usize = 32;
-
 /// The last write of every key, and all writes since [`History::oldest`]. Its methods block.
 pub struct History(Source);
 
@@ -102,18 +99,13 @@ impl History {
     pub fn values(&self, revisions: &[Revision], visit: &mut dyn FnMut(usize, Option<Bytes>)) -> Result<(), Error> {
         let mut wanted = revisions.iter().copied().enumerate().peekable();
         match &self.0 {
-            // The visitor may be slow, so it runs outside the read.
-            Source::Store(shared) => revisions.chunks(CHUNK).try_for_each(|chunk| {
-                let values = shared.reading(|| {
-                    let values = Values::open(&shared.view()?)?;
-                    let read = |revision: &Revision| match values.value(*revision) {
-                        Err(Error::Corrupt(_)) => Ok(None),
-                        read => read,
-                    };
-                    chunk.iter().map(read).collect::<Result<Vec<_>, _>>()
-                })?;
-                values.into_iter().zip(&mut wanted).for_each(|(value, (at, _))| visit(at, value));
-                Ok(())
+            // The visitor may be slow, so it runs outside the read. It counts memory, so nothing is read ahead.
+            Source::Store(shared) => wanted.try_for_each(|(at, revision)| {
+                let read = || match Values::open(&shared.view()?)?.value(revision) {
+                    Err(Error::Corrupt(_)) => Ok(None),
+                    read => read,
+                };
+                shared.reading(read).map(|value| visit(at, value))
             }),
             Source::Database(database) => {
                 let tables = Tables::open(database.begin_read()?)?;
