@@ -30,7 +30,12 @@ pub(super) fn snapshot(server: &Server) -> String {
 #[test]
 #[ignore = "needs user namespaces"]
 fn objects_beyond_the_memory_are_refused_while_they_are_read() {
-    let mut server = start(&[]);
+    // Files on a tmpfs would count as memory, and the small machine would give up its history at once.
+    let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a folder");
+    let mut server = Server::prepare();
+    server.set_data(folder.path().join("data"));
+    server.set_arguments(&["--controllers=*"]);
+    server.run();
     make_namespace(&server, "team");
     for n in 0..300 {
         make(&server, KINDS[0], &format!("team/{n}"), &[], json!({"data": {"k": "x".repeat(600_000)}}));
