@@ -43,7 +43,7 @@ operator:
 	cargo test --workspace --test controller
 
 # Compiles the samples and the manual's Rust programs as outside crates, and those of the last release too.
-LAST_RELEASE = fcb2b430
+LAST_RELEASE = 565cfff7
 programs:
 	python3 -B integration-tests/usage/public-api/programs.py $(LAST_RELEASE)
 
