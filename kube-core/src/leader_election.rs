@@ -21,6 +21,8 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 pub const NAMESPACE: &str = "kube-system";
 /// The lease of kube-controller-manager.
 pub const CONTROLLER_MANAGER: &str = "kube-controller-manager";
+/// The lease of the server that runs the built-in controllers, if several share a store.
+pub const BUILT_IN_CONTROLLERS: &str = "kube-apiserver-controllers";
 /// The minimum retry interval, regardless of configuration.
 const MIN_RETRY: Duration = Duration::from_millis(100);
 

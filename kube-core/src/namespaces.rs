@@ -7,7 +7,7 @@ use generic_server::tasks::Task;
 use registry::Registry;
 
 /// The namespaces that the server creates.
-const SYSTEM: [&str; 4] = ["default", "kube-system", "kube-public", "kube-node-lease"];
+pub(crate) const SYSTEM: [&str; 4] = ["default", "kube-system", "kube-public", "kube-node-lease"];
 
 /// Creates any missing system namespaces.
 pub(crate) fn system_namespaces(registry: Arc<Registry>) -> Task {

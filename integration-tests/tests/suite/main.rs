@@ -69,6 +69,7 @@ mod kubectl_workloads;
 mod kubelet;
 mod large_bodies;
 mod leader_election;
+mod leftovers;
 mod library;
 mod limits;
 mod manifests_dir;

@@ -12,6 +12,7 @@ mod extended_resources;
 mod external_ips;
 mod guarded;
 mod image_policy;
+mod leftovers;
 mod limit_ranger;
 mod mountable_secrets;
 mod namespace_lifecycle;
@@ -47,6 +48,7 @@ use auth::Authorizer;
 pub(crate) use budget_guard::BudgetGuard;
 pub use event_rate::EventLimit;
 pub use image_policy::ImagePolicySettings;
+pub use leftovers::Leftovers;
 pub use namespace_lifecycle::NamespaceLifecycle;
 pub(crate) use node_selectors::NodeSelectorSettings;
 pub use plugin_config::PluginConfigError;
@@ -156,7 +158,6 @@ pub fn build_plugin(name: &str, context: &PluginContext<'_>) -> Option<Arc<dyn A
         |group: &str, plural: &str| Arc::new(Registry::new(lister(group, plural), Arc::new(context.chain.clone())));
     let plugin: Arc<dyn Admission> = match name {
         "AlwaysPullImages" => Arc::new(always_pull_images::AlwaysPullImages),
-        "NamespaceLifecycle" => Arc::new(NamespaceLifecycle::new(lister("", "namespaces"))),
         "NamespaceAutoProvision" => Arc::new(namespaces::AutoProvision(writer("", "namespaces"))),
         "NamespaceExists" => Arc::new(namespaces::Exists(lister("", "namespaces"))),
         "LimitPodHardAntiAffinityTopology" => Arc::new(anti_affinity::LimitAntiAffinity),

@@ -1,5 +1,5 @@
-//! NamespaceLifecycle: rejects creates in missing or terminating namespaces, and protects some namespaces from
-//! deletion.
+//! NamespaceLifecycle: rejects creates in missing or terminating namespaces, protects some namespaces from deletion, and
+//! keeps a new namespace from inheriting the objects of a deleted one.
 
 use std::{
     collections::VecDeque,
@@ -7,7 +7,14 @@ use std::{
     time::{Duration, Instant},
 };
 
-use apimachinery::{Str, Value, codec::scan, meta::status::Status};
+use apimachinery::{
+    Str, Value,
+    codec::scan,
+    meta::{
+        names,
+        status::{Quotes, Status},
+    },
+};
 use async_trait::async_trait;
 use parking_lot::Mutex;
 use registry::{
@@ -15,6 +22,8 @@ use registry::{
     admission::{Admission, Attributes, Operation, Steps},
 };
 use storage::cache::Object;
+
+use super::Leftovers;
 
 /// The namespaces that the server itself needs.
 const IMMORTAL: [&str; 3] = ["default", "kube-system", "kube-public"];
@@ -27,6 +36,7 @@ const MAX_DELETED: usize = 100;
 pub struct NamespaceLifecycle {
     namespaces: Arc<Lister>,
     deleted: JustDeleted,
+    leftovers: Option<Leftovers>,
 }
 
 /// Namespaces that this server recently started deleting, newest last. The cache may not reflect this yet.
@@ -50,9 +60,48 @@ impl JustDeleted {
 }
 
 impl NamespaceLifecycle {
-    /// Creates the plugin from a namespace lister.
-    pub fn new(namespaces: Arc<Lister>) -> Self {
-        NamespaceLifecycle { namespaces, deleted: JustDeleted::default() }
+    /// Creates the plugin from a namespace lister. Without `leftovers`, any namespace may be created.
+    pub fn new(namespaces: Arc<Lister>, leftovers: Option<Leftovers>) -> Self {
+        NamespaceLifecycle { namespaces, deleted: JustDeleted::default(), leftovers }
+    }
+
+    /// Refuses to create a namespace while objects of an earlier one with its name remain. Differs: upstream gives those
+    /// objects to the new tenant, and their RoleBindings give the old tenant access to the new one's.
+    async fn refuse_leftovers(&self, a: &Attributes<'_>, object: &Value) -> Result<(), Status> {
+        let Some(leftovers) = &self.leftovers else { return Ok(()) };
+        // A name that is yet to be generated is new, and validation refuses an invalid one.
+        if !names::dns1123_label(a.name).is_empty() || !leftovers.can_block(a.name).await? {
+            return Ok(());
+        }
+
+        // The store refuses a second namespace of a name by itself, but a terminating one may be gone by then.
+        let existing = self.namespaces.find_in_store("", a.name).await?;
+        if existing.is_some_and(|namespace| !is_terminating(&namespace)) {
+            return Ok(());
+        }
+        let counts = leftovers.count(a.name).await?;
+        if counts.is_empty() {
+            return Ok(());
+        }
+
+        // The objects belong to a namespace that is still being deleted, or that another client has just created.
+        if let Some(namespace) = self.namespaces.find_in_store("", a.name).await? {
+            let mut status = Status::already_exists(&self.namespaces.group_resource(), a.name);
+            if is_terminating(&namespace) {
+                status.message.insert_str(0, "object is being deleted: ");
+            }
+            return Err(status);
+        }
+
+        let counts: Vec<_> = counts.iter().map(|(resource, count)| format!("{resource}: {count}")).collect();
+        let why = format!(
+            "objects of an earlier namespace with this name remain ({}), and the new namespace would inherit them; \
+             delete them first with `kubectl delete --namespace={} RESOURCE --all`, and remove any finalizers that hold \
+             them. If a resource is no longer served, serve it again to delete its objects",
+            counts.join(", "),
+            a.name
+        );
+        Err(a.forbidden(object, why).quoting(Quotes::Names))
     }
 
     /// Returns the cached namespace, falling back to the store if the cached state is in doubt or would cause a
@@ -86,6 +135,10 @@ impl Admission for NamespaceLifecycle {
             }
             if a.operation == Operation::Delete {
                 self.deleted.note(a.name);
+            }
+            if a.operation == Operation::Create {
+                // Boxed, so that the future of every other write stays small.
+                Box::pin(self.refuse_leftovers(a, object)).await?;
             }
             return Ok(());
         }

@@ -6,13 +6,13 @@ use apimachinery::{Value, meta::status::Status, object};
 use async_trait::async_trait;
 use registry::{
     Lister, Registry,
-    admission::{Admission, Attributes, Operation, Steps},
+    admission::{Admission, Attributes, Operation, Steps, is_cleanup},
 };
 
 /// NamespaceAutoProvision: creates missing namespaces.
 pub(super) struct AutoProvision(pub(super) Arc<Registry>);
 
-/// NamespaceExists: rejects writes to missing namespaces.
+/// NamespaceExists: rejects writes to missing namespaces. Differs: upstream also rejects those that remove an object.
 pub(super) struct Exists(pub(super) Arc<Lister>);
 
 /// Returns whether a write targets a namespaced object.
@@ -52,8 +52,8 @@ impl Admission for Exists {
         Steps::Validate
     }
 
-    async fn validate(&self, a: &Attributes<'_>, _object: &Value, _warnings: &mut Vec<String>) -> Result<(), Status> {
-        if a.operation == Operation::Connect || !is_within(a) {
+    async fn validate(&self, a: &Attributes<'_>, object: &Value, _warnings: &mut Vec<String>) -> Result<(), Status> {
+        if a.operation == Operation::Connect || !is_within(a) || is_cleanup(a, object) {
             return Ok(());
         }
         self.0.get_value("", a.namespace).await.map(|_| ())

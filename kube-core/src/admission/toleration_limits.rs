@@ -11,7 +11,7 @@ use apimachinery::{
 use async_trait::async_trait;
 use registry::{
     Lister,
-    admission::{Admission, Attributes, Operation, Steps},
+    admission::{Admission, Attributes, Operation, Steps, is_cleanup},
 };
 
 use super::{
@@ -95,7 +95,10 @@ impl Admission for TolerationLimits {
         if !writes_pod(a) || tolerations(pod).is_empty() {
             return Ok(());
         }
-        let own = self.of_namespace(a, ALLOWED).await?;
+        let own = match self.of_namespace(a, ALLOWED).await {
+            Err(status) if status.is_not_found() && is_cleanup(a, pod) => return Ok(()),
+            own => own?,
+        };
         let (allowed, whose) = match &own {
             Some(own) => (own, "namespace"),
             None => (&self.settings.allowed, "cluster"),

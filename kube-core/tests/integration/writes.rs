@@ -309,7 +309,7 @@ async fn namespaces_are_judged_by_what_the_store_holds() {
     let mut servers = Vec::new();
     for store in &stores {
         let namespaces = registry(store.clone(), "namespaces", Arc::new(Chain::default())).await;
-        let lifecycle = Arc::new(NamespaceLifecycle::new(namespaces.lister().clone()));
+        let lifecycle = Arc::new(NamespaceLifecycle::new(namespaces.lister().clone(), None));
         let all = registry(store.clone(), "namespaces", lifecycle.clone()).await;
         servers.push((all, registry(store.clone(), "configmaps", lifecycle).await));
     }

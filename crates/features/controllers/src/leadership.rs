@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 
 use apimachinery::{Str, Value, meta::GvrRef};
 use generic_server::tasks::{Task, TaskContext, TaskResult};
-use kube_core::leader_election::{CONTROLLER_MANAGER, Candidate, NAMESPACE, Outcome, Timers};
+use kube_core::leader_election::{BUILT_IN_CONTROLLERS, CONTROLLER_MANAGER, Candidate, NAMESPACE, Outcome, Timers};
 use registry::Lister;
 use storage::growth::Purpose;
 use tokio::sync::watch;
@@ -19,7 +19,7 @@ use crate::{
 /// The election of the built-in controllers.
 pub(crate) const CONTROLLERS: Office = Office {
     task: "controllers-leader-election",
-    lease: "kube-apiserver-controllers",
+    lease: BUILT_IN_CONTROLLERS,
     yields_to: Some(CONTROLLER_MANAGER),
     runs: "the built-in controllers",
 };

@@ -9,10 +9,14 @@ use apimachinery::{
     Value,
     codec::json,
     meta::{Meta, refusal::RefusalCause, status::Status},
+    object,
 };
 use auth::Authorizer;
 use parking_lot::Mutex;
-use registry::{Lister, admission::Attributes};
+use registry::{
+    Lister,
+    admission::{Attributes, is_cleanup},
+};
 
 pub(crate) use self::versions::Documents;
 use self::{
@@ -30,6 +34,9 @@ use crate::{
     rest_mapper::RestMapper,
     source::{Binding, Hook, Policy},
 };
+
+/// The label that every namespace has.
+const NAME_LABEL: &str = "kubernetes.io/metadata.name";
 
 /// The server dependencies of both policy kinds.
 #[derive(Clone)]
@@ -280,7 +287,14 @@ impl Engine {
         if found.namespace.is_none() {
             let name = found.subject.namespace;
             let namespace = if name.is_empty() { Ok(Value::Null) } else { self.namespace(name).await };
-            found.namespace = Some(namespace);
+            // Differs: upstream fails every write that needs a missing namespace, so its objects could never be removed.
+            // The mirror of another cluster may merely lag, so only this server's own store can show that one is missing.
+            let is_leftover = namespace.as_ref().is_err_and(Status::is_not_found) && self.cluster.is_none();
+            found.namespace = Some(if is_leftover && is_cleanup(found.subject.a, found.latest()) {
+                Ok(object! { "metadata" => object! { "name" => name, "labels" => object! { NAME_LABEL => name } } })
+            } else {
+                namespace
+            });
         }
     }
 

@@ -30,7 +30,7 @@ pub(crate) use policy::PodSecuritySettings;
 use policy::{Demand, Labels, Level, MODES, Policy};
 use registry::{
     Lister,
-    admission::{Admission, Attributes, Operation, Steps},
+    admission::{Admission, Attributes, Operation, Steps, is_cleanup},
 };
 use storage::cache::Object;
 
@@ -98,6 +98,9 @@ impl PodSecurity {
             return Ok(());
         }
         let Some(labels) = self.namespaces.get("", a.namespace).await? else {
+            if is_cleanup(a, pod) {
+                return Ok(());
+            }
             let status = Status::internal_error(format!("failed to lookup namespace {:?}", a.namespace));
             note(a, "error", format!("{}: namespaces {:?} not found", status.message, a.namespace));
             metrics::failed(a);

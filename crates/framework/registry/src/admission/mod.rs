@@ -1,6 +1,7 @@
 //! Admission control: mutates and validates writes, in addition to authorization and the kind's own validation.
 
 mod always;
+mod cleanup;
 mod metrics;
 mod reinvocation;
 mod whole;
@@ -22,6 +23,7 @@ use apimachinery::{
 use async_trait::async_trait;
 use audit::Recorder;
 use auth::User;
+pub use cleanup::is_cleanup;
 pub use metrics::AdmissionMetrics;
 use metrics::{Step, Times};
 pub use reinvocation::Reinvocation;

@@ -42,10 +42,14 @@ impl Backing {
         self.settings.placement.protobuf && row.built_in && !ALWAYS_JSON.contains(&row.group.as_str())
     }
 
+    /// Returns the store that holds a resource's keys. It neither decrypts nor decodes their values.
+    pub fn raw_store_of(&self, resource: GrRef<'_>) -> &Arc<dyn Store> {
+        self.settings.placement.other(resource).unwrap_or(&self.store)
+    }
+
     /// Returns the store for one resource's keys, whose values `reader` reads.
     pub(super) fn store_of(&self, row: &Resource, reader: &Arc<StoredForm>) -> Arc<dyn Store> {
-        let placement = &self.settings.placement;
-        let store = placement.other(GrRef::new(&row.group, &row.plural)).unwrap_or(&self.store);
+        let store = self.raw_store_of(GrRef::new(&row.group, &row.plural));
         let measured = Arc::new(Measured::new(store.clone(), row));
         let store: Arc<dyn Store> = match &self.encryption {
             Some(encryption) => encryption.wrap(measured, &row.group, &row.plural),

@@ -6,20 +6,24 @@ use ::admission::{Manifests, Policies, RestMapper};
 use anyhow::{Context as _, Result};
 use auth::Authorizer;
 use kube_core::{
-    admission::{PluginContext, build_plugin},
+    admission::{Leftovers, NamespaceLifecycle, PluginContext, build_plugin},
     groups::rbac::{Rbac, no_escalation},
 };
 use registry::{
-    Listers, admission,
+    admission,
     admission::{Admission, AdmissionMetrics, AlwaysAdmit, AlwaysDeny, OwnChain},
 };
 
-use super::{assembly::Assembly, read_only::ReadOnly, refusals};
+use super::{
+    assembly::{Assembly, Storage},
+    read_only::ReadOnly,
+    refusals,
+};
 
 /// Builds the configured admission plugins, in order. Some write objects themselves, which go through the whole chain.
 pub(super) fn chain(
     assembly: &Assembly<'_>,
-    listers: &Listers,
+    Storage { listers, backing, definitions, .. }: &Storage,
     (policies, manifests): (&Policies, &Manifests),
     (rbac, authorizer): (Arc<Rbac>, &Arc<dyn Authorizer>),
 ) -> Result<Arc<dyn Admission>> {
@@ -36,6 +40,11 @@ pub(super) fn chain(
             let found: Option<Arc<dyn Admission>> = match name {
                 "AlwaysAdmit" => Some(Arc::new(AlwaysAdmit)),
                 "AlwaysDeny" => Some(Arc::new(AlwaysDeny)),
+                "NamespaceLifecycle" => {
+                    let leftovers =
+                        Leftovers::new(backing, listers, definitions.clone(), &config.controllers.selection);
+                    Some(Arc::new(NamespaceLifecycle::new(listers.of("", "namespaces").clone(), Some(leftovers))))
+                }
                 name => {
                     let found = policies.plugin(name, manifests);
                     let found = found.map_err(|why| anyhow::anyhow!("admission plugin {name:?}: {why}"))?;

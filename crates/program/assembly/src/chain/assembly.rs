@@ -23,7 +23,7 @@ use kube_core::{allocators::Reconciler, groups::rbac::Rbac, node_authorizer::Nod
 use outbound::egress::Egress;
 use pki::Pki;
 use registry::{
-    Backing, Listers, Placement, Registry, RegistrySettings, Resolver, admission::Admission, budgets::Budgets,
+    Backing, Lister, Listers, Placement, Registry, RegistrySettings, Resolver, admission::Admission, budgets::Budgets,
     features::FeatureGate,
 };
 use revocation::WatchPermissions;
@@ -81,6 +81,8 @@ pub(super) struct Storage {
     pub(super) backing: Backing,
     pub(super) listers: Listers,
     pub(super) resolver: Arc<Resolver>,
+    /// The lister of CRDs, once their server is built.
+    pub(super) definitions: Arc<OnceLock<Arc<Lister>>>,
 }
 
 impl Storage {
@@ -195,10 +197,11 @@ impl<'a> Assembly<'a> {
         backing.settings.budgets.follow(listers.of("", "namespaces"));
         let resolver =
             listers.services(config.proxying.route_to_endpoints, remotes::to_services(config, egress, &listers));
-        Ok(Storage { stores, backing, listers, resolver })
+        Ok(Storage { stores, backing, listers, resolver, definitions: Arc::default() })
     }
 
-    pub(super) fn access(&self, Storage { listers, backing, resolver, .. }: &Storage) -> Result<Access> {
+    pub(super) fn access(&self, storage: &Storage) -> Result<Access> {
+        let Storage { listers, backing, resolver, .. } = storage;
         let Assembly { config, server, metrics, tables, environment, .. } = self;
         let (registry, stop) = (metrics.registry(), self.lifecycle.stopped_listening());
         let rbac = Arc::new(Rbac::new(listers));
@@ -220,7 +223,7 @@ impl<'a> Assembly<'a> {
             server,
             stop.clone(),
         );
-        let admission = admission_chain::chain(self, listers, (&policies, &manifests), (rbac, &authorizer))?;
+        let admission = admission_chain::chain(self, storage, (&policies, &manifests), (rbac, &authorizer))?;
         Ok(Access { authorizer, admission, flow_control: flow_control(config, metrics), watches })
     }
 }

@@ -36,6 +36,7 @@ impl Assembly<'_> {
             builder = builder.safeguards(safeguards);
         }
         let extensions = builder.build();
+        storage.definitions.get_or_init(|| extensions.definitions.lister().clone());
         extensions.metrics.register(self.metrics.registry());
         extensions
     }
