@@ -19,7 +19,7 @@ use hyper::{
 };
 use hyper_util::rt::{TokioIo, TokioTimer};
 use prometheus::IntCounter;
-use rustls::{ServerConfig, server::Acceptor};
+use rustls::server::Acceptor;
 use rustls_pki_types::CertificateDer;
 use server_local::ServerLocal;
 use socket2::{SockRef, TcpKeepalive};
@@ -30,6 +30,7 @@ use tokio::{
     time::{Instant, timeout},
 };
 use tokio_rustls::{LazyConfigAcceptor, server::TlsStream};
+use x509::ServerConfigs;
 
 use super::{
     Lifecycle, Listener, Tls,
@@ -262,7 +263,7 @@ type Secured = Box<TlsStream<Counted>>;
 
 async fn handle<S, F>(
     server: Arc<Server<S>>,
-    tls: Arc<ServerConfig>,
+    tls: Arc<ServerConfigs>,
     stream: TcpStream,
     (remote, guest, hold): (SocketAddr, Guest, Hold),
 ) -> Result<(), ConnectionError>
@@ -308,7 +309,7 @@ where
 }
 
 /// Performs the handshake. Returns `None` if the client used plain HTTP and was sent an error.
-async fn shake_hands(tls: Arc<ServerConfig>, mut stream: TcpStream, guest: Guest) -> io::Result<Option<Secured>> {
+async fn shake_hands(tls: Arc<ServerConfigs>, mut stream: TcpStream, guest: Guest) -> io::Result<Option<Secured>> {
     const METHODS: [&[u8; 5]; 5] = [b"GET /", b"HEAD ", b"POST ", b"PUT /", b"OPTIO"];
     let mut start = [0; 5];
     let got = stream.peek(&mut start).await?;
@@ -329,7 +330,8 @@ async fn shake_hands(tls: Arc<ServerConfig>, mut stream: TcpStream, guest: Guest
     let hello = LazyConfigAcceptor::new(Acceptor::default(), Counted::new(stream, guest.clone()));
     let hello = hello.await.inspect_err(explain_invalid_server_name)?;
     guest.set_in_handshake(true);
-    let stream = hello.into_stream(tls).await?;
+    let config = tls.for_client(&hello.client_hello());
+    let stream = hello.into_stream(config).await?;
     guest.set_in_handshake(false);
     guest.await_first_request();
     Ok(Some(Box::new(stream)))

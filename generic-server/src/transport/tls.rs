@@ -10,13 +10,13 @@ use parking_lot::Mutex;
 use reload::Stamp;
 use rustls::{
     CipherSuite, DistinguishedName, ServerConfig, SupportedCipherSuite,
-    crypto::{CryptoProvider, SupportedKxGroup, aws_lc_rs},
+    crypto::{CryptoProvider, aws_lc_rs},
     server::{ClientHello, ProducesTickets, ResolvesServerCert},
     sign::CertifiedKey,
 };
 use tokio_util::sync::CancellationToken;
 use x509::{
-    Certificate,
+    Certificate, ServerConfigs,
     pem::{Bundle, FileError, authorities_of, key_pair_of},
 };
 
@@ -109,9 +109,9 @@ struct Parsed<T> {
 type File = (PathBuf, Vec<u8>);
 
 struct Configs {
-    default: Arc<ServerConfig>,
+    default: Arc<ServerConfigs>,
     /// For local addresses that an SNI certificate names. Clients that connect by IP address send no server name.
-    by_address: Vec<(IpAddr, Arc<ServerConfig>)>,
+    by_address: Vec<(IpAddr, Arc<ServerConfigs>)>,
 }
 
 impl fmt::Debug for Tls {
@@ -131,12 +131,12 @@ impl Tls {
         let authorities = options.client_ca_files.iter().map(|path| Parsed::load(&[path], subjects));
         let files =
             Files { pairs: pairs.collect::<Result<_, _>>()?, authorities: authorities.collect::<Result<_, _>>()? };
-        let current = ArcSwap::from_pointee(configure(&options, &files, Arc::clone(&tickets))?);
+        let current = ArcSwap::from_pointee(configure(&options, &files, &tickets)?);
         Ok(Arc::new(Self { options, tickets, files: Mutex::new(files), current }))
     }
 
     /// Returns the configuration for a new connection.
-    pub fn config(&self, local: Option<IpAddr>) -> Arc<ServerConfig> {
+    pub fn config(&self, local: Option<IpAddr>) -> Arc<ServerConfigs> {
         let loaded = self.current.load();
         let named = loaded.by_address.iter().find(|(address, _)| Some(*address) == local);
         Arc::clone(named.map_or(&loaded.default, |(_, config)| config))
@@ -153,7 +153,7 @@ impl Tls {
         results.extend(files.authorities.iter_mut().map(Parsed::reload));
         let has_changed = results.iter().any(|result| matches!(result, Ok(true)));
         if has_changed {
-            self.current.store(Arc::new(configure(&self.options, &files, Arc::clone(&self.tickets))?));
+            self.current.store(Arc::new(configure(&self.options, &files, &self.tickets)?));
             tracing::info!("reloaded the TLS configuration");
         }
         results.into_iter().find(Result::is_err).unwrap_or(Ok(has_changed))
@@ -224,8 +224,8 @@ fn subjects(files: &[File]) -> Result<Vec<Vec<u8>>, FileError> {
     Ok(authorities_of(&files[0].0, &files[0].1, Bundle::Clients)?.subjects().map(<[u8]>::to_vec).collect())
 }
 
-fn configure(options: &TlsOptions, files: &Files, tickets: Arc<dyn ProducesTickets>) -> Result<Configs, TlsError> {
-    let provider = Arc::new(provider(options)?);
+fn configure(options: &TlsOptions, files: &Files, tickets: &Arc<dyn ProducesTickets>) -> Result<Configs, TlsError> {
+    let provider = provider(options)?;
     let default = Arc::clone(&files.pairs[0].value);
     let (mut explicit, mut implicit) = (Vec::new(), Vec::new());
     let mut covered = entries(own_names(&default), &default);
@@ -247,25 +247,30 @@ fn configure(options: &TlsOptions, files: &Files, tickets: Arc<dyn ProducesTicke
     } else {
         &[&rustls::version::TLS13, &rustls::version::TLS12]
     };
-    let verifier = x509::ClientVerifier::requested(hints, &provider);
-    let mut config = ServerConfig::builder_with_provider(provider)
-        .with_protocol_versions(versions)
-        .map_err(|error| TlsError::Options(error.to_string()))?
-        .with_client_cert_verifier(Arc::new(verifier))
-        .with_cert_resolver(Arc::new(resolver.clone()));
-    config.alpn_protocols =
-        if options.http2 { vec![b"h2".to_vec(), b"http/1.1".to_vec()] } else { vec![b"http/1.1".to_vec()] };
-    config.ticketer = tickets;
-    // One ticket is enough to reconnect, and each extra one costs every new connection a record.
-    config.send_tls13_tickets = 1;
+    let verifier = Arc::new(x509::ClientVerifier::requested(hints, &provider));
+    let configs_with = |resolver: ByName| {
+        let resolver = Arc::new(resolver);
+        let configs = ServerConfigs::new(&provider, |provider| {
+            let mut config = ServerConfig::builder_with_provider(provider)
+                .with_protocol_versions(versions)?
+                .with_client_cert_verifier(verifier.clone())
+                .with_cert_resolver(resolver.clone());
+            config.alpn_protocols =
+                if options.http2 { vec![b"h2".to_vec(), b"http/1.1".to_vec()] } else { vec![b"http/1.1".to_vec()] };
+            config.ticketer = Arc::clone(tickets);
+            // One ticket is enough to reconnect, and each extra one costs every new connection a record.
+            config.send_tls13_tickets = 1;
+            Ok(config)
+        });
+        configs.map(Arc::new).map_err(|error: rustls::Error| TlsError::Options(error.to_string()))
+    };
+
     let mut by_address = Vec::new();
     for (name, unnamed) in explicit {
         let Ok(address) = name.parse::<IpAddr>() else { continue };
-        let mut config = config.clone();
-        config.cert_resolver = Arc::new(ByName { unnamed, ..resolver.clone() });
-        by_address.push((address, Arc::new(config)));
+        by_address.push((address, configs_with(ByName { unnamed, ..resolver.clone() })?));
     }
-    Ok(Configs { default: Arc::new(config), by_address })
+    Ok(Configs { default: configs_with(resolver)?, by_address })
 }
 
 /// A lowercase server name and its certificate.
@@ -300,11 +305,7 @@ fn provider(options: &TlsOptions) -> Result<CryptoProvider, TlsError> {
         }
     }
     if !options.curves.is_empty() {
-        let order = |group: &&'static dyn SupportedKxGroup| {
-            options.curves.iter().position(|curve| *curve == u16::from(group.name()))
-        };
-        provider.kx_groups.retain(|group| order(group).is_some());
-        provider.kx_groups.sort_by_key(order);
+        provider.kx_groups.retain(|group| options.curves.contains(&group.name().into()));
         if provider.kx_groups.is_empty() {
             return Err(TlsError::Options("none of the given curves is supported".to_owned()));
         }

@@ -1,12 +1,15 @@
-//! The key exchange groups for TLS: those of rustls, and P-521, which Go offers too.
+//! The key exchange groups for TLS: those of rustls, and P-521, which Go offers too. Also a server's choice among them.
+
+use std::sync::Arc;
 
 use aws_lc_rs::{
     agreement::{self, ECDH_P521, EphemeralPrivateKey, PublicKey, UnparsedPublicKey},
     rand::SystemRandom,
 };
 use rustls::{
-    Error, NamedGroup, PeerMisbehaved,
+    Error, NamedGroup, PeerMisbehaved, ServerConfig,
     crypto::{ActiveKeyExchange, CryptoProvider, SharedSecret, SupportedKxGroup, aws_lc_rs as builtin},
+    server::ClientHello,
 };
 
 /// Returns the cryptography for TLS clients and servers.
@@ -14,6 +17,51 @@ pub fn provider() -> CryptoProvider {
     let mut provider = builtin::default_provider();
     provider.kx_groups.extend([builtin::kx_group::SECP256R1MLKEM768, &P521]);
     provider
+}
+
+/// A server's TLS settings, with the key exchange group left to the client unless both sides have a post-quantum one.
+///
+/// rustls ranks P-384 and P-521 above X25519 and P-256, whatever key the client has sent, and has no option for that. Most
+/// clients list all four and send an X25519 key, so they would need a second round trip and a slower curve. Such clients
+/// therefore get settings without the large curves.
+#[derive(Debug)]
+pub struct ServerConfigs {
+    all_groups: Arc<ServerConfig>,
+    /// `None` if only large curves are allowed.
+    without_large_curves: Option<Arc<ServerConfig>>,
+}
+
+impl ServerConfigs {
+    /// Calls `build` for each set of the provider's groups that a client may get.
+    ///
+    /// # Errors
+    /// Those of `build`.
+    pub fn new<E>(
+        provider: &CryptoProvider,
+        build: impl Fn(Arc<CryptoProvider>) -> Result<ServerConfig, E>,
+    ) -> Result<Self, E> {
+        let mut reduced = provider.clone();
+        reduced.kx_groups.retain(|group| ![NamedGroup::secp384r1, NamedGroup::secp521r1].contains(&group.name()));
+        let has_small_curve = reduced.kx_groups.iter().any(|group| !group.name().post_quantum_secure());
+        Ok(ServerConfigs {
+            all_groups: Arc::new(build(Arc::new(provider.clone()))?),
+            without_large_curves: if has_small_curve { Some(Arc::new(build(Arc::new(reduced))?)) } else { None },
+        })
+    }
+
+    /// Returns the settings for a client. rustls does not show the keys in a hello, but clients send one for the first
+    /// curve that they list.
+    pub fn for_client(&self, hello: &ClientHello<'_>) -> Arc<ServerConfig> {
+        let has = |config: &ServerConfig, group: NamedGroup| {
+            config.crypto_provider().kx_groups.iter().any(|allowed| allowed.name() == group)
+        };
+        let mut listed = hello.named_groups().unwrap_or_default().iter().copied();
+        let first_curve = listed.find(|group| !group.post_quantum_secure() && has(&self.all_groups, *group));
+        match (first_curve, &self.without_large_curves) {
+            (Some(curve), Some(reduced)) if has(reduced, curve) => Arc::clone(reduced),
+            _ => Arc::clone(&self.all_groups),
+        }
+    }
 }
 
 #[derive(Debug)]

@@ -44,7 +44,7 @@ pub use flaws::Flaws;
 pub use handshake::{CertifiedKeyError, ClientVerifier, PrivateKeyError, ServerVerifier, certified_key};
 pub use issue::{Issuer, IssuerError, Terms};
 pub use key::{KeyKind, SubjectKey};
-pub use key_exchange::provider;
+pub use key_exchange::{ServerConfigs, provider};
 pub use names::AlternativeNames;
 pub use peer_name::PeerName;
 pub use request::CertificateRequest;

@@ -4,7 +4,7 @@ use std::{net::TcpStream, sync::Arc};
 
 use integration_tests::{Authority, Server, send, tls_config};
 use rustls::{
-    CipherSuite, ClientConfig, ClientConnection, NamedGroup,
+    CipherSuite, ClientConfig, ClientConnection, HandshakeKind, NamedGroup,
     crypto::aws_lc_rs,
     pki_types::{CertificateDer, pem::PemObject as _},
     version::TLS12,
@@ -44,6 +44,37 @@ fn tls_flags_limit_the_negotiation() {
     let session = handshake(&server, "localhost");
     assert_eq!(session.alpn_protocol(), Some(&b"http/1.1"[..]));
     assert_eq!(session.negotiated_key_exchange_group().unwrap().name(), NamedGroup::secp384r1);
+}
+
+#[test]
+fn handshake_takes_the_key_that_the_client_has_sent() {
+    use aws_lc_rs::kx_group::{SECP256R1, SECP384R1, X25519, X25519MLKEM768};
+
+    let authority = Authority::new("servers");
+    let own = pair(&authority.issue("server", &[], &["localhost"]));
+    let mut roots = rustls::RootCertStore::empty();
+    roots.add(CertificateDer::from_pem_slice(authority.pem().as_bytes()).unwrap()).unwrap();
+    for flag in ["", "--tls-curve-preferences=24,23,29,4588"] {
+        let flags = format!("--tls-cert-file={{dir}}/own --tls-private-key-file={{dir}}/own {flag}");
+        let server = start(&flags, &[("own", &own)]);
+        // rustls sends a key for the first group that it lists.
+        for (kx_groups, expected, kind) in [
+            (vec![X25519, SECP256R1, SECP384R1], X25519, HandshakeKind::Full),
+            (vec![SECP256R1, SECP384R1, X25519], SECP256R1, HandshakeKind::Full),
+            (vec![SECP384R1, X25519], SECP384R1, HandshakeKind::Full),
+            (vec![X25519MLKEM768, X25519, SECP384R1], X25519MLKEM768, HandshakeKind::Full),
+            (vec![X25519, X25519MLKEM768], X25519MLKEM768, HandshakeKind::FullWithHelloRetryRequest),
+        ] {
+            let provider = rustls::crypto::CryptoProvider { kx_groups, ..aws_lc_rs::default_provider() };
+            let client = ClientConfig::builder_with_provider(Arc::new(provider));
+            let client = client.with_safe_default_protocol_versions().unwrap().with_root_certificates(roots.clone());
+            let name = "localhost".try_into().unwrap();
+            let mut session = ClientConnection::new(Arc::new(client.with_no_client_auth()), name).unwrap();
+            session.complete_io(&mut TcpStream::connect(("127.0.0.1", server.port())).unwrap()).unwrap();
+            let group = session.negotiated_key_exchange_group().unwrap().name();
+            assert_eq!((group, session.handshake_kind()), (expected.name(), Some(kind)), "{flag}");
+        }
+    }
 }
 
 #[test]

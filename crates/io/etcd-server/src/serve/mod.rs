@@ -18,13 +18,13 @@ use hyper_util::{
     },
 };
 use storage::embedded::EmbeddedOptions;
+use tls::TlsAcceptor;
 pub use tls::TlsFiles;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::{TcpListener, TcpStream},
     task::JoinSet,
 };
-use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 use tonic::{Code, Status, body::Body, codegen::Service as _};
 
