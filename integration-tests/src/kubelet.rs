@@ -33,13 +33,18 @@ impl Kubelet {
 
     /// Starts the kubelet. Port 0 selects a free port.
     pub fn start(port: u16) -> Self {
+        Self::serving(port, tls())
+    }
+
+    /// Starts the kubelet with these TLS settings.
+    pub fn serving(port: u16, tls: ServerConfig) -> Self {
         let runtime =
             tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().expect("a runtime");
         let listener =
             runtime.block_on(TcpListener::bind(SocketAddr::from(([127, 0, 0, 1], port)))).expect("a free port");
         let port = listener.local_addr().expect("bound").port();
         let (asking, asked) = mpsc::unbounded_channel();
-        runtime.spawn(accept(listener, asking));
+        runtime.spawn(accept(listener, tls, asking));
         Self { _runtime: runtime, port, asked: std::sync::Mutex::new(asked) }
     }
 
@@ -55,8 +60,8 @@ impl Kubelet {
     }
 }
 
-async fn accept(listener: TcpListener, asked: mpsc::UnboundedSender<String>) {
-    let acceptor = TlsAcceptor::from(Arc::new(tls()));
+async fn accept(listener: TcpListener, tls: ServerConfig, asked: mpsc::UnboundedSender<String>) {
+    let acceptor = TlsAcceptor::from(Arc::new(tls));
     while let Ok((stream, _)) = listener.accept().await {
         let (acceptor, asked) = (acceptor.clone(), asked.clone());
         tokio::spawn(async move {

@@ -79,7 +79,7 @@ pub use grpc::{etcd_dialer, grpc_dialer, grpc_tls_dialer};
 pub use kubeconfig::{ContentSource, Credentials, Kubeconfig, KubeconfigError, KubeconfigFault, KubeconfigFiles};
 pub use kubeconfig_webhook::KubeconfigWebhook;
 pub use metrics::register_requests;
-pub use reloading::ReloadingClient;
+pub use reloading::{CaFile, ReloadingClient};
 pub use service::{ServiceRef, Services};
 pub use tls::{ClientError, Identity, Trust};
 pub use unanswered::UnansweredGuard;

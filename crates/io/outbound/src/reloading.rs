@@ -1,7 +1,12 @@
 //! Clients and TLS settings whose CA bundle and certificate follow their files.
 
-use std::{error::Error, path::Path, sync::Arc};
+use std::{
+    error::Error,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
+use apimachinery::codec::text;
 use net::Dial;
 use reload::Watched;
 use rustls::ClientConfig;
@@ -12,6 +17,9 @@ use crate::{
     rotation::Rotating,
     tls::{ClientError, Identity, Trust, tls_config},
 };
+
+/// The path of a PEM file with CAs, and the content that was read from it.
+pub type CaFile = (PathBuf, Vec<u8>);
 
 /// A client that is replaced when its CA file changes, so that no new request uses a connection that was verified with
 /// the old bundle.
@@ -30,8 +38,22 @@ impl ReloadingClient {
         identity: &Identity,
     ) -> Result<Self, ClientError> {
         let (dial, identity) = (dial.cloned(), identity.clone());
-        following((trust, file), move |trust| {
+        following(trust, source(trust, file), move |trust| {
             client_through(dial.as_ref(), trust, server_name.clone(), Some(&identity))
+        })
+        .map(Self)
+    }
+
+    /// Builds a client that trusts the CAs in all of these files.
+    ///
+    /// # Errors
+    /// See [`client_through`].
+    pub fn of_files(dial: Option<&Dial>, files: Vec<CaFile>, identity: &Identity) -> Result<Self, ClientError> {
+        let dial = dial.cloned();
+        let identity = identity.clone();
+        let bundle = joined(files.iter().map(|(_, content)| content));
+        following(Trust::Bundle(&bundle), files, move |trust| {
+            client_through(dial.as_ref(), trust, None, Some(&identity))
         })
         .map(Self)
     }
@@ -51,9 +73,9 @@ type LatestIdentity = Box<dyn Fn() -> Arc<ClientConfig> + Send + Sync>;
 
 impl ReloadingTls {
     /// Follows the file that the bundle in `trust` was read from, if given, and the files of `identity`.
-    pub(crate) fn new(trust: (Trust<'_>, Option<&Path>), identity: &Identity) -> Result<Self, ClientError> {
+    pub(crate) fn new((trust, file): (Trust<'_>, Option<&Path>), identity: &Identity) -> Result<Self, ClientError> {
         let identity = identity.clone();
-        let settings = following(trust, move |trust| -> Result<LatestIdentity, ClientError> {
+        let settings = following(trust, source(trust, file), move |trust| -> Result<LatestIdentity, ClientError> {
             let config = tls_config(trust, Some(&identity), None)?;
             let Some(files) = identity.files.clone() else {
                 let fixed = Arc::new(config);
@@ -71,21 +93,40 @@ impl ReloadingTls {
     }
 }
 
-/// Builds a value with `trust`, and again with each usable new content of `file`. Warns of skipped PEM blocks.
+/// Returns the file that the bundle in `trust` was read from, if there is one.
+fn source(trust: Trust<'_>, file: Option<&Path>) -> Vec<CaFile> {
+    let content = if let Trust::Bundle(bundle) = trust { bundle } else { &[] };
+    file.map(|path| (path.to_owned(), content.to_vec())).into_iter().collect()
+}
+
+/// Joins PEM files into one bundle. Each is decoded first, because their encodings may differ.
+fn joined<'a>(files: impl IntoIterator<Item = &'a Vec<u8>>) -> Vec<u8> {
+    let texts: Vec<_> = files.into_iter().map(|content| text::decode(content).0).collect();
+    texts.join("\n").into_bytes()
+}
+
+/// Builds a value with `trust`, and again with each usable new content of `files`. Warns of skipped PEM blocks.
 fn following<T: Send + Sync + 'static>(
-    (trust, file): (Trust<'_>, Option<&Path>),
+    trust: Trust<'_>,
+    files: Vec<CaFile>,
     build: impl Fn(Trust<'_>) -> Result<T, ClientError> + Send + 'static,
 ) -> Result<Watched<T>, ClientError> {
     let value = build(trust)?;
-    let Some(path) = file.map(Path::to_owned) else { return Ok(Watched::fixed(value)) };
-    let content = if let Trust::Bundle(bundle) = trust { bundle.to_vec() } else { Vec::new() };
-    // Building has reported an unusable bundle.
-    let _ = authorities_of(&path, &content, Bundle::Servers);
-    let files = vec![(path.clone(), content)];
-    let rebuild = move |files: &[Vec<u8>]| -> Result<_, Box<dyn Error>> {
-        // This names the line and cause of a problem, which the client's own error does not.
-        authorities_of(&path, &files[0], Bundle::Servers)?;
-        Ok(build(Trust::Bundle(&files[0]))?)
+    if files.is_empty() {
+        return Ok(Watched::fixed(value));
+    }
+    for (path, content) in &files {
+        // Building has reported an unusable bundle.
+        let _ = authorities_of(path, content, Bundle::Servers);
+    }
+
+    let paths: Vec<_> = files.iter().map(|(path, _)| path.clone()).collect();
+    let rebuild = move |contents: &[Vec<u8>]| -> Result<_, Box<dyn Error>> {
+        for (path, content) in paths.iter().zip(contents) {
+            // This names the line and cause of a problem, which the client's own error does not.
+            authorities_of(path, content, Bundle::Servers)?;
+        }
+        Ok(build(Trust::Bundle(&joined(contents)))?)
     };
     Ok(Watched::new("CA bundle", files, value, rebuild))
 }

@@ -16,7 +16,7 @@ mod stream;
 mod target;
 mod websocket;
 
-use std::{path::PathBuf, sync::Arc};
+use std::sync::Arc;
 
 use apimachinery::{Str, Value, meta::status::Status};
 use generic_server::{endpoint::Endpoint, request::Request, response, response::Response};
@@ -36,10 +36,8 @@ use streaming::throttle::Rate;
 pub struct KubeletSettings {
     /// The client identity presented to kubelets.
     pub identity: Identity,
-    /// The PEM CA bundle for kubelet certificates; `None` skips verification.
-    pub authorities: Option<Vec<u8>>,
-    /// The file that the bundle was read from, whose changes are followed.
-    pub ca_file: Option<PathBuf>,
+    /// The files whose CAs verify kubelet certificates. Their changes are followed. Without any, nothing is verified.
+    pub ca_files: Vec<outbound::CaFile>,
     /// The dialer for kubelets and proxy targets; `None` uses the default.
     pub dial: Option<Dial>,
     /// Node address types, in order of preference.
@@ -92,11 +90,15 @@ pub(crate) type Served = (&'static str, Arc<dyn Endpoint>);
 /// A certificate is unusable.
 pub(crate) fn endpoints(registries: &Registries, settings: &KubeletSettings) -> Result<Vec<Served>, ClientError> {
     let lister = |plural: &str| registries.of("", plural).lister().clone();
-    let trust = settings.authorities.as_deref().map_or(Trust::Anybody, Trust::Bundle);
     let dial = settings.dial.as_ref();
+    let client = if settings.ca_files.is_empty() {
+        ReloadingClient::new(dial, (Trust::Anybody, None), None, &settings.identity)?
+    } else {
+        ReloadingClient::of_files(dial, settings.ca_files.clone(), &settings.identity)?
+    };
     let kubelets = Kubelets {
         nodes: lister("nodes"),
-        client: ReloadingClient::new(dial, (trust, settings.ca_file.as_deref()), None, &settings.identity)?,
+        client,
         unchecked: client_through(dial, Trust::Anybody, None, Some(&settings.identity))?,
         address_types: settings.address_types.clone(),
         default_port: settings.default_port,

@@ -37,13 +37,17 @@ pub(crate) fn open_loopback(egress: &Egress, pipeline: &Arc<Pipeline>) {
     egress.set_loopback(move |request| Some(pipeline.upgrade()?.handle_as(user.clone(), request)));
 }
 
-/// Returns the CA bundle that verifies kubelets, if any does.
-pub(crate) fn kubelet_ca<'a>(config: &'a Config, pki: &'a Pki) -> Option<&'a Path> {
+/// Reads the CA bundles that verify kubelets.
+fn kubelet_ca_files(config: &Config, pki: &Pki) -> Result<Vec<outbound::CaFile>> {
+    let mut paths = Vec::from_iter(config.kubelet.ca.clone());
     // A dry run has no path for a CA that it would generate.
     if config.kubelet.uses_client_ca && !pki::is_unset(&pki.client_ca) {
-        return Some(&pki.client_ca);
+        let signer = config.controllers.authorities.as_ref().and_then(|signers| signers.kubelet_serving.as_ref());
+        paths.push(pki.client_ca.clone());
+        paths.extend(signer.map(|files| files.certificate.clone()));
+        paths.dedup();
     }
-    config.kubelet.ca.as_deref()
+    paths.into_iter().map(|path| authorities(&path).map(|content| (path, content))).collect()
 }
 
 /// Builds the kubelet connection settings.
@@ -56,8 +60,7 @@ pub(crate) fn kubelets(
     Ok(kube_core::subresources::connect::KubeletSettings {
         identity: reloading_identity(&pki.kubelet_client)?,
         dial: egress.to(Network::Cluster).cloned(),
-        authorities: kubelet_ca(config, pki).map(authorities).transpose()?,
-        ca_file: kubelet_ca(config, pki).map(Path::to_owned),
+        ca_files: kubelet_ca_files(config, pki)?,
         address_types: config.kubelet.address_types.iter().map(|kind| Str::from(kind.as_str())).collect(),
         default_port: config.kubelet.port,
         streams_need_create: config.features.enabled(FeatureGate::AuthorizePodWebsocketUpgradeCreatePermission),
