@@ -140,3 +140,11 @@ fn admission_flags_select_and_configure_plugins() {
     assert_eq!(pod["spec"]["tolerations"][1]["tolerationSeconds"], 12);
     assert!(pod["spec"]["serviceAccountName"].is_null());
 }
+
+#[test]
+fn empty_admission_control_runs_no_plugin() {
+    let server = start("--admission-control=", &[]);
+    let pod = create_pod(&server);
+    assert!(pod["spec"]["tolerations"].is_null() && pod["spec"]["serviceAccountName"].is_null(), "{pod}");
+    assert!(server.log().contains("--admission-control is empty"));
+}

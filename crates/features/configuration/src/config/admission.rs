@@ -89,7 +89,14 @@ impl Admission {
         let on = flags.list("enable-admission-plugins");
         let off = flags.list("disable-admission-plugins");
         let exactly = flags.list("admission-control");
-        if !exactly.is_empty() && (!on.is_empty() || off.iter().any(|name| name != "NodeRestriction")) {
+        let is_exact = flags.is_given("admission-control");
+        if is_exact && exactly.is_empty() {
+            findings.warn(
+                "--admission-control is empty, so the default admission plugins are off, including PodSecurity, \
+                 quotas, policies and webhooks; remove the flag to run them",
+            );
+        }
+        if is_exact && (!on.is_empty() || off.iter().any(|name| name != "NodeRestriction")) {
             findings.error(
                 "admission-control and enable-admission-plugins/disable-admission-plugins flags are mutually exclusive",
             );
@@ -114,8 +121,7 @@ impl Admission {
         let has = |list: &[String], name: &str| list.iter().any(|given| given == name);
         let runs = |plugin: &&Plugin| {
             let Plugin { name, default } = plugin;
-            let wanted =
-                if exactly.is_empty() { has(&on, name) || (*default && !has(&off, name)) } else { has(&exactly, name) };
+            let wanted = if is_exact { has(&exactly, name) } else { has(&on, name) || (*default && !has(&off, name)) };
             // Differs: without this plugin, a node can create a pod that makes the Node authorizer give it any Secret.
             let is_implied = *name == "NodeRestriction" && authorization.has(AuthorizerType::Node) && !has(&off, name);
             (wanted || is_implied) && !is_idle(name, &features)

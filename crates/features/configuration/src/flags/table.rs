@@ -160,7 +160,7 @@ pub static FLAGS: &[Flag] = &[
     Flag { default: "6443", ..generic("secure-port") },
     generic("tls-cert-file"),
     row(SecureServing, "tls-cipher-suites", Strings, "", Used, "Allowed TLS 1.2 cipher suites, by IANA name. If empty, all secure suites are allowed."),
-    row(SecureServing, "tls-curve-preferences", Int32Slice, "[]", Used, "Allowed TLS key exchange groups, by IANA number, in order of preference."),
+    row(SecureServing, "tls-curve-preferences", Int32Slice, "[]", Used, "Allowed TLS key exchange groups, by IANA number. The order is ignored: the server prefers a post-quantum group, and otherwise follows the client."),
     Flag { default: "", ..generic("tls-min-version") },
     generic("tls-private-key-file"),
     row(SecureServing, "tls-sni-cert-key", NamedCertKey, "[]", Used, "Additional serving certificate, selected by SNI: cert.pem,key.pem or cert.pem,key.pem:name1,name2. Can be repeated."),
@@ -245,7 +245,7 @@ pub static FLAGS: &[Flag] = &[
     // Egress selector
     row(EgressSelector, "egress-selector-config-file", String, "", Used, "EgressSelectorConfiguration file with the proxies, such as Konnectivity, for connections to the cluster, the control plane and etcd."),
     // Admission
-    row(Admission, "admission-control", Strings, "", Used, "Deprecated: the complete list of admission plugins to run. Use --enable-admission-plugins and --disable-admission-plugins."),
+    row(Admission, "admission-control", Strings, "", Used, "Deprecated: the complete list of admission plugins to run. An empty list turns the default plugins off. Use --enable-admission-plugins and --disable-admission-plugins."),
     row(Admission, "admission-control-config-file", String, "", Used, "AdmissionConfiguration file with settings for admission plugins."),
     row(Admission, "default-not-ready-toleration-seconds", Int, "300", Used, "tolerationSeconds of the node.kubernetes.io/not-ready toleration that is added to pods without one."),
     row(Admission, "default-unreachable-toleration-seconds", Int, "300", Used, "tolerationSeconds of the node.kubernetes.io/unreachable toleration that is added to pods without one."),
@@ -277,7 +277,7 @@ pub static FLAGS: &[Flag] = &[
     row(Misc, "enable-logs-handler", Bool, "", Used, "Deprecated: serve the files in /var/log at /logs."),
     row(Misc, "endpoint-reconciler-type", String, "lease", Used, "How the endpoints of the kubernetes Service are maintained: lease, master-count or none."),
     row(Misc, "event-ttl", Duration, "1h0m0s", Used, "Time to retain Events; 0 retains them forever."),
-    row(Misc, "kubelet-certificate-authority", String, "", Used, "PEM file with the CA bundle that verifies kubelet serving certificates. If unset, and the server's own CA is a client CA, the client CAs verify them. Otherwise, or if empty, they are not verified."),
+    row(Misc, "kubelet-certificate-authority", String, "", Used, "PEM file with the CA bundle that verifies kubelet serving certificates. If unset, and the server's own CA is a client CA, the client CAs and the CA that signs kubelets' serving certificates verify them. Otherwise, or if empty, they are not verified."),
     row(Misc, "kubelet-client-certificate", String, "", Used, "PEM file with the client certificate for kubelets. If unset, one is generated."),
     row(Misc, "kubelet-client-key", String, "", Used, "PEM file with the private key for --kubelet-client-certificate."),
     row(Misc, "kubelet-preferred-address-types", Strings, "[Hostname,InternalDNS,InternalIP,ExternalDNS,ExternalIP]", Used, "Node address types for connections to kubelets, in order of preference."),
