@@ -49,6 +49,14 @@ impl KnownResources {
         self.0.is_empty()
     }
 
+    pub(crate) fn has(&self, group: &str, resource: &str) -> bool {
+        self.0.contains(&(group.into(), resource.into()))
+    }
+
+    pub(crate) fn has_group(&self, group: &str) -> bool {
+        self.0.iter().any(|(known, _)| known == group)
+    }
+
     /// Returns why a name in a file matches nothing, if it is likely a mistake for a built-in resource. Other names may
     /// be those of custom resources, or of resources that once existed.
     pub fn near_miss(&self, group: &str, resource: &str) -> Option<NearMiss> {

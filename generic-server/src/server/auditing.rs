@@ -22,6 +22,7 @@ use bytes::Bytes;
 use net::Dial;
 use outbound::{Call, KubeconfigWebhook};
 
+use super::audit_mistakes::{self, VERBS};
 use super::{ServerError, builder::Front};
 use crate::{
     config_files::{self, KnownResources, NearMiss},
@@ -138,7 +139,7 @@ fn read_policy(path: &Path, known: &KnownResources) -> Result<Policy, AuditError
     })?;
     let read = Policy::read(&text).map_err(|why| AuditError::Policy(format!("{why}: from file {}", path.display())))?;
     if let Ok(file) = Untyped::parse(&text) {
-        if let Some(mistake) = misspelled_secrets(&file, known) {
+        if let Some(mistake) = audit_mistakes::find(&file, known) {
             return Err(AuditError::Policy(format!("{mistake}: from file {}", path.display())));
         }
         config_files::warn(path, [Policy::ignored(&file), near_misses(&file, known)].concat());
@@ -148,21 +149,6 @@ fn read_policy(path: &Path, known: &KnownResources) -> Result<Policy, AuditError
 
 /// Finds verbs and resources that match no request, so that a later rule decides in place of theirs.
 fn near_misses(policy: &Untyped, known: &KnownResources) -> Vec<Warning> {
-    const VERBS: [&str; 13] = [
-        "get",
-        "list",
-        "watch",
-        "create",
-        "update",
-        "patch",
-        "delete",
-        "deletecollection",
-        "proxy",
-        "post",
-        "put",
-        "head",
-        "options",
-    ];
     let mut warnings = Vec::new();
     for (i, rule) in each(&policy.document, "rules") {
         for verb in each(rule, "verbs").filter_map(|(_, verb)| verb.as_str()).filter(|verb| !VERBS.contains(verb)) {
@@ -192,37 +178,4 @@ fn resource_misses<'a>(rule: &'a Value, known: &'a KnownResources) -> impl Itera
         let named = each(entry, "resources").filter_map(|(_, name)| name.as_str()?.split('/').next());
         named.filter_map(move |resource| Some((j, known.near_miss(group, resource)?)))
     })
-}
-
-/// Finds a rule that would keep the content of Secrets out of the log, if it spelled their name right. Differs: upstream
-/// accepts any name.
-fn misspelled_secrets(policy: &Untyped, known: &KnownResources) -> Option<Warning> {
-    let records_bodies = |rule: &Value| matches!(rule.str_at(&["level"]), Some("Request" | "RequestResponse"));
-    let is_for_all = |rule: &Value| {
-        let names_objects = each(rule, "resources")
-            .any(|(_, entry)| has_secrets(entry) && !items(entry, &["resourceNames"]).is_empty());
-        !names_objects
-            && ["users", "userGroups", "verbs", "namespaces"].iter().all(|key| items(rule, &[key]).is_empty())
-    };
-    let may_match = |rule: &&Value| match items(rule, &["resources"]) {
-        [] => items(rule, &["nonResourceURLs"]).is_empty(),
-        entries => entries.iter().any(has_secrets),
-    };
-    let rules = items(&policy.document, &["rules"]);
-    let deciding = rules.iter().filter(may_match).find(|rule| records_bodies(rule) || is_for_all(rule))?;
-    if !records_bodies(deciding) {
-        return None;
-    }
-    rules.iter().enumerate().filter(|(_, rule)| !records_bodies(rule)).find_map(|(i, rule)| {
-        let (j, miss) = resource_misses(rule, known).find(|(_, miss)| miss.meant.as_deref() == Some("secrets"))?;
-        let cause = format!("{} Another rule would record the content of Secrets", miss.cause);
-        Some(policy.warning(&format!("rules[{i}].resources[{j}]"), cause))
-    })
-}
-
-/// Returns whether an entry of a rule's `resources` includes Secrets.
-fn has_secrets(entry: &Value) -> bool {
-    let names = items(entry, &["resources"]);
-    matches!(entry.str_at(&["group"]), None | Some("" | "*"))
-        && (names.is_empty() || names.iter().any(|name| matches!(name.as_str(), Some("secrets" | "*"))))
 }

@@ -19,6 +19,7 @@
 
 mod admission;
 #[doc(hidden)]
+mod audit_mistakes;
 pub mod auditing;
 mod builder;
 mod checks;

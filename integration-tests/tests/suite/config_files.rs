@@ -55,7 +55,7 @@ fn lenient_files_apply_and_warn() {
     let mut server = Server::prepare();
     let dir = server.dir().to_owned();
     let at_rest = format!("apiVersion: v1\nkind: EncryptionConfig\n{}", encryption(&format!("secret: {KEY}")));
-    let audit = "apiVersion: audit.k8s.io/v1\nrules:\n- level: None\n  user: [a]\n  verbs: [GET]\n---\nrules: []\n";
+    let audit = "apiVersion: audit.k8s.io/v1\nrules:\n- level: Metadata\n  user: [a]\n  verbs: [GET]\n---\nrules: []\n";
     server.add_tokens("zoetoken,zoe,7,dev,qa\n");
     write(&dir, "tokens.csv", &std::fs::read_to_string(dir.join("tokens.csv")).expect("text"));
     server.set_arguments(&[

@@ -135,6 +135,39 @@ fn own_ca_verifies_kubelets() {
 }
 
 #[test]
+fn own_kubelet_signer_verifies_kubelets() {
+    let mut server = prepare();
+    let key = rcgen::KeyPair::generate().unwrap();
+    let mut params = rcgen::CertificateParams::default();
+    params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+    params.distinguished_name.push(rcgen::DnType::CommonName, "signer");
+    let file = server.dir().join("signer.pem");
+    fs::write(&file, params.self_signed(&key).unwrap().pem() + &key.serialize_pem()).unwrap();
+
+    let own_key = rcgen::KeyPair::generate().unwrap();
+    let own = rcgen::CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
+    let own = own.signed_by(&own_key, &rcgen::Issuer::new(params, key)).unwrap();
+    let tls = rustls::ServerConfig::builder_with_provider(rustls::crypto::aws_lc_rs::default_provider().into());
+    let tls = tls.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
+    let tls = tls.with_single_cert(vec![own.der().clone()], own_key.serialize_der().try_into().unwrap()).unwrap();
+
+    let [certificate, key] =
+        ["cert", "key"].map(|part| format!("--cluster-signing-kubelet-serving-{part}-file={}", file.display()));
+    restart(&mut server, &[&certificate, &key]);
+    for (name, kubelet, is_trusted) in [("own", Kubelet::serving(0, tls), true), ("other", Kubelet::default(), false)] {
+        let status = json!({"addresses": [{"type": "InternalIP", "address": "127.0.0.1"}],
+            "daemonEndpoints": {"kubeletEndpoint": {"Port": kubelet.port()}}});
+        server.made("/api/v1/nodes", json!({"metadata": {"name": name}, "status": status}));
+        server.request("POST", &format!("{DEFAULT}/serviceaccounts"), Some(&json!({"metadata": {"name": "default"}})));
+        let mut pod = pod(name);
+        pod["spec"]["nodeName"] = json!(name);
+        server.made(&format!("{DEFAULT}/pods"), pod);
+        let reply = server.request("GET", &format!("{DEFAULT}/pods/{name}/log"), None);
+        assert_eq!(!kubelet.asked().is_empty(), is_trusted, "{name}: {}", reply.text());
+    }
+}
+
+#[test]
 fn own_ca_is_no_front_proxy_ca() {
     let mut server = prepare();
     server.run();
@@ -203,6 +236,14 @@ fn misspelled_audit_rule_stops_the_start() {
         (json!([rule("None", "Secrets"), {"level": "RequestResponse", "resources": [{"group": ""}]}]), true),
         (json!([typo, {"level": "None", "users": ["a"]}, bodies]), true),
         (json!([rule("Metadata", "configmaps, secrets"), bodies]), true),
+        (json!([rule("Metadata", "v1/secrets"), bodies]), true),
+        (json!([rule("Metadata", "core/v1/secret"), bodies]), true),
+        (json!([rule("Metadata", "*/secrets"), bodies]), true),
+        (json!([{"level": "Metadata", "resources": [{"group": "core"}]}, bodies]), true),
+        (json!([{"level": "Metadata", "resources": [{"resources": ["secrets"]}], "verbs": ["*"]}, bodies]), true),
+        (json!([{"level": "Metadata", "resources": [{"resources": ["secrets"]}], "verbs": ["creat"]}, bodies]), true),
+        (json!([{"level": "Request", "resource": [{"resources": ["pods"]}]}]), true),
+        (json!([{"level": "Request", "resources": [{"resources": ["pods"]}], "namespace": ["a"]}]), false),
         (json!([typo, {"level": "Metadata"}]), false),
         (json!([typo, rule("Request", "pods")]), false),
         (json!([typo, rule("Metadata", "secrets"), bodies]), false),
@@ -216,6 +257,86 @@ fn misspelled_audit_rule_stops_the_start() {
             let report = check(server.dir(), &arguments);
             assert!(!report.contains("error: ") && report.contains("did you mean"), "{rules}: {report}");
         }
+    }
+}
+
+#[test]
+fn audit_rules_keep_tokens_out_and_requests_in() {
+    let mut server = prepare();
+    let protect = |group: &str, name: &str| json!([{"level": "Metadata", "resources": [{"group": group, "resources": [name]}]}, {"level": "Request"}]);
+    for (rules, expected) in [
+        (protect("", "serviceaccounts/tokens"), Some("the content of TokenRequests")),
+        (protect("", "tokenreviews"), Some("the content of TokenReviews")),
+        (json!([{"level": "None", "nonResourceUrls": ["/healthz"]}]), Some("hides other requests too")),
+        (protect("", "serviceaccounts/token"), None),
+        (protect("", "serviceaccounts"), None),
+        (protect("", "secrets/*"), None),
+        (protect("external-secrets.io", "secretstores"), None),
+        (protect("example.com", "secrets"), None),
+        (json!([{"level": "None", "users": ["a"], "omitStage": ["RequestReceived"]}]), None),
+    ] {
+        let policy = json!({"apiVersion": "audit.k8s.io/v1", "kind": "Policy", "rules": rules});
+        let flag = file_flag(&server, "audit-policy-file", &policy);
+        assert_verdict(&mut server, &[&flag, "--audit-log-path=-"], expected);
+    }
+}
+
+/// Requires that the flags are refused with this text or, without one, that `check` accepts them.
+fn assert_verdict(server: &mut Server, arguments: &[&str], refusal: Option<&str>) {
+    if let Some(expected) = refusal {
+        return assert_refused(server, arguments, expected);
+    }
+    let report = check(server.dir(), &[&[data_flag(server).as_str()], arguments].concat());
+    assert!(!report.contains("error: "), "{arguments:?}: {report}");
+}
+
+#[test]
+fn misspelled_runtime_config_stops_the_start() {
+    let mut server = prepare();
+    for (keys, meant) in [
+        ("api/v1/pod=false", Some("api/v1/pods")),
+        ("api/v1/svc=false", Some("api/v1/services")),
+        ("batch/v1/cronjbs=false", Some("batch/v1/cronjobs")),
+        ("api/v1/deployments=false", Some("apps/v1/deployments")),
+        ("api/v1/pod=false,api/v1/pods=false", None),
+        ("api/v1/pod=true", None),
+        ("extensions/v1beta1/deployments=false,policy/v1beta1/podsecuritypolicies=false", None),
+    ] {
+        let expected = meant.map(|meant| format!("did you mean \"{meant}\"?"));
+        assert_verdict(&mut server, &[&format!("--runtime-config={keys}")], expected.as_deref());
+    }
+}
+
+#[test]
+fn misspelled_admission_file_stops_the_start() {
+    let mut server = prepare();
+    let selectors = |key: &str, inner: &str| json!({key: {inner: "pool=a"}});
+    let valid = selectors("podNodeSelectorPluginConfig", "clusterDefaultNodeSelector");
+    let tolerations = json!({"apiVersion": "podtolerationrestriction.admission.k8s.io/v1alpha1",
+        "kind": "Configuration", "whitelst": [{"key": "a"}]});
+    let quota = json!({"apiVersion": "apiserver.config.k8s.io/v1", "kind": "ResourceQuotaConfiguration",
+        "limitedResources": [{"resource": "pod", "matchContains": ["cpu"]}]});
+    for (plugin, configuration, meant) in [
+        ("PodSecurty", json!({}), Some("PodSecurity")),
+        ("podnodeselector", valid.clone(), Some("PodNodeSelector")),
+        ("PodNodeSelector", selectors("podNodeSelectorPluginConfg", "a"), Some("podNodeSelectorPluginConfig")),
+        (
+            "PodNodeSelector",
+            selectors("podNodeSelectorPluginConfig", "clusterDefaultNodeSelectors"),
+            Some("clusterDefaultNodeSelector"),
+        ),
+        ("PodTolerationRestriction", tolerations, Some("whitelist")),
+        ("ResourceQuota", quota, Some("pods")),
+        ("PodNodeSelector", valid, None),
+        ("PodSecurityPolicy", json!({}), None),
+        ("EventRateLimits", json!({}), None),
+    ] {
+        let file = json!({"apiVersion": "apiserver.config.k8s.io/v1", "kind": "AdmissionConfiguration",
+            "plugins": [{"name": plugin, "configuration": configuration}]});
+        let flag = file_flag(&server, "admission-control-config-file", &file);
+        let enabled = "--enable-admission-plugins=PodNodeSelector,PodTolerationRestriction";
+        let expected = meant.map(|meant| format!("did you mean \"{meant}\"?"));
+        assert_verdict(&mut server, &[&flag, enabled], expected.as_deref());
     }
 }
 

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 pub use document::{DocumentError, Unregistered, declared_type, read_document};
 pub use fold::unmarshal;
-pub use near_miss::{nearest, suggestion};
+pub use near_miss::{MisspelledKey, misspelled_key, nearest, suggestion};
 pub use redact::redact_urls;
 pub use untyped::Untyped;
 

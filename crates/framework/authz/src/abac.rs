@@ -3,7 +3,7 @@
 use apimachinery::{
     Str, Value,
     codec::text,
-    config::{self, DocumentError, Unregistered, Untyped, Warning},
+    config::{self, DocumentError, MisspelledKey, Unregistered, Untyped, Warning},
     fields::shared_text,
     meta::go_text::WrongType,
     schema::Schema,
@@ -51,13 +51,8 @@ pub enum PolicyFault {
     #[error(transparent)]
     Unregistered(#[from] Unregistered),
     /// A key is nearly a known one. Upstream ignores it, which lifts the restriction that it stands for.
-    #[error("unknown field {given:?}; did you mean {meant:?}?")]
-    Misspelled {
-        /// The key.
-        given: Str,
-        /// The known key.
-        meant: Str,
-    },
+    #[error(transparent)]
+    Misspelled(MisspelledKey),
     /// A line has a `spec` but no version. Upstream ignores the `spec`, and so lets everyone do everything.
     #[error("a rule with a spec needs the apiVersion {VERSIONED}")]
     SpecWithoutVersion,
@@ -127,19 +122,6 @@ fn shape(versioned: bool) -> Schema {
     config::root("v1beta1.Policy", [config::field("spec", spec)])
 }
 
-/// Fails if a key is a near miss of one in the schema.
-fn check_keys(object: &Value, shape: &Schema) -> Result<(), PolicyFault> {
-    let (Some(object), Some(known)) = (object.as_object(), shape.as_object()) else { return Ok(()) };
-    for (key, value) in object {
-        if let Some(field) = known.field(key) {
-            check_keys(value, &field.schema)?;
-        } else if let Some(meant) = config::nearest(key, known.fields.iter().map(|field| field.name.as_str())) {
-            return Err(PolicyFault::Misspelled { given: key.clone(), meant: meant.into() });
-        }
-    }
-    Ok(())
-}
-
 impl Policy {
     /// Returns a line's policy, and adds to the warnings.
     fn of(line: &Untyped, warnings: &mut Vec<Warning>) -> Result<Self, PolicyFault> {
@@ -158,7 +140,9 @@ impl Policy {
         };
         let shape = shape(versioned);
         let document = line.decoded(&shape).map_err(|why| WrongType::from_message(&why.0))?;
-        check_keys(&line.document, &shape)?;
+        if let Some(key) = config::misspelled_key(&line.document, &shape) {
+            return Err(PolicyFault::Misspelled(key));
+        }
         if !versioned && line.document.get("spec").is_some() {
             return Err(PolicyFault::SpecWithoutVersion);
         }
@@ -394,8 +378,9 @@ mod tests {
 
     #[test]
     fn near_misses_are_refused() {
-        let misspelled =
-            |given: &str, meant: &str| PolicyFault::Misspelled { given: given.into(), meant: meant.into() };
+        let misspelled = |given: &str, meant: &str| {
+            PolicyFault::Misspelled(MisspelledKey { given: given.into(), meant: meant.into() })
+        };
         let valid = v1beta1(r#""user":"a","group":"b","namespace":"c","readonly":true"#);
         for (line, expected) in [
             (valid.replace("readonly", "readOnly"), misspelled("readOnly", "readonly")),

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use apimachinery::{
     Value,
-    config::{DocumentError, Untyped, list, object, pointer, root, suggestion, text},
+    config::{DocumentError, Untyped, list, nearest, object, pointer, root, suggestion, text},
     schema::{Schema, Shape},
 };
 use generic_server::config_files;
@@ -21,7 +21,7 @@ pub(super) struct Section {
     pub(super) plugin: &'static str,
     /// The file that holds it.
     pub(super) path: PathBuf,
-    /// Some plugins start in spite of a syntax error.
+    /// The document, or its syntax error, which each plugin reports in its own words.
     pub(super) file: Result<Untyped, DocumentError>,
 }
 
@@ -45,6 +45,10 @@ pub(super) fn read(path: &Path, known: &[&'static str], running: &[&'static str]
         let name = entry.str_at(&["name"]).unwrap_or_default();
         let warn = |cause: String| config_files::warn(path, [file.warning(&format!("plugins[{index}]"), cause)]);
         let Some(plugin) = running.iter().copied().find(|running| *running == name) else {
+            if let Some(meant) = unconfigured_near_miss(name, known, running, entries) {
+                let cause = format!("unknown plugin {name:?}; did you mean {meant:?}? It would run with its defaults");
+                return Err(in_file(&file.warning(&format!("plugins[{index}]"), cause)));
+            }
             warn(match known.contains(&name) {
                 true => format!("{name} is configured but not enabled; see --enable-admission-plugins"),
                 false => format!("unknown plugin {name:?} is ignored{}", suggestion(name, known.iter().copied())),
@@ -72,6 +76,24 @@ pub(super) fn read(path: &Path, known: &[&'static str], running: &[&'static str]
         }
     }
     Ok(sections)
+}
+
+/// Returns the plugin that an entry's name was meant to be, if that plugin runs and has no entry of its own. Differs:
+/// upstream ignores the entry, which lifts the restrictions in it.
+fn unconfigured_near_miss(
+    name: &str,
+    known: &[&'static str],
+    running: &[&'static str],
+    entries: &[Value],
+) -> Option<&'static str> {
+    // Old files configure this removed plugin, whose name begins with PodSecurity's.
+    if name == "PodSecurityPolicy" {
+        return None;
+    }
+    let meant = nearest(name, known.iter().copied())?;
+    let takes_configuration = manifests::is_for(meant) || plugin_files::is_for(meant);
+    let has_entry = entries.iter().any(|entry| entry.str_at(&["name"]) == Some(meant));
+    (takes_configuration && running.contains(&meant) && !has_entry).then_some(meant)
 }
 
 /// Reads a plugin's own file; `None` if it leaves the plugin's defaults.

@@ -1,7 +1,8 @@
 //! API versions and features that are switched on or off.
 
-use std::collections::BTreeMap;
+use std::{cell::LazyCell, collections::BTreeMap};
 
+use apimachinery::{config::nearest, go_text::quote, meta::GroupVersionResource};
 use flags::Parsed;
 use registry::{
     features::{GateState, Versions},
@@ -41,10 +42,43 @@ pub(super) fn apis(flags: &Parsed, versions: Versions, features: &GateState, fin
             .and_then(|apis| apis.emulating(emulation, &rows(versions, features)).map_err(|error| error.to_string())),
         false => apis,
     };
-    apis.unwrap_or_else(|error| {
+    let apis = apis.unwrap_or_else(|error| {
         findings.error(error);
         Enablement::default()
-    })
+    });
+    refuse_misspelled(&apis, versions, findings);
+    apis
+}
+
+/// Refuses a key that was meant to turn off a resource, which is still served. Differs: upstream ignores the key.
+fn refuse_misspelled(apis: &Enablement, versions: Versions, findings: &mut Findings) {
+    let rows = LazyCell::new(|| kube_core::resources_of(versions.binary()));
+    for given in apis.disabled_resources() {
+        let GroupVersionResource { group, version, resource } = given;
+        // Old command lines turn off resources of removed versions, such as `extensions/v1beta1/deployments`.
+        let is_of_version = |row: &&Resource| row.group == *group && row.version == *version;
+        let is_known = rows.iter().any(|row| row.group == *group && row.plural == *resource);
+        if is_known || !rows.iter().any(|row| is_of_version(&row)) {
+            continue;
+        }
+
+        let siblings = || rows.iter().filter(is_of_version);
+        let similar = nearest(resource, siblings().map(|row| row.plural.as_str()));
+        let sibling = siblings()
+            .find(|row| row.singular == *resource || row.short_names.contains(resource))
+            .or_else(|| siblings().find(|row| Some(row.plural.as_str()) == similar));
+        let meant = sibling.or_else(|| rows.iter().find(|row| row.plural == *resource && apis.serves(row)));
+        if let Some(meant) = meant.filter(|row| apis.serves(row)) {
+            let key = |group: &str, version: &str, resource: &str| {
+                quote(&format!("{}/{version}/{resource}", if group.is_empty() { "api" } else { group }))
+            };
+            findings.error(format!(
+                "--runtime-config: there is no resource {}, so nothing is turned off; did you mean {}?",
+                key(group, version, resource),
+                key(&meant.group, &meant.version, &meant.plural)
+            ));
+        }
+    }
 }
 
 /// Returns the rows of built-in resources whose features are enabled.

@@ -4,7 +4,10 @@ use std::sync::Arc;
 
 use apimachinery::{
     Value,
-    config::{Untyped, field, flag, int32, list, object, root, text, texts},
+    config::{
+        MisspelledKey, Untyped, Warning, field, flag, int32, list, misspelled_key, nearest, object, root, text, texts,
+    },
+    fields::items,
     schema::{IntFormat, Schema, Shape, builtin},
 };
 use generic_server::config_files;
@@ -37,6 +40,8 @@ const PLUGINS: [Plugin; 6] = [
 
 const IMAGES: &str = "imagePolicy";
 const SELECTORS: &str = "podNodeSelectorPluginConfig";
+/// The key below [`SELECTORS`] that is not the name of a namespace.
+const CLUSTER_SELECTOR: &str = "clusterDefaultNodeSelector";
 
 /// The plugins whose configurations declare no type, and their keys. One file may serve both.
 pub(super) const UNVERSIONED: [(&str, &str); 2] = [("ImagePolicyWebhook", IMAGES), ("PodNodeSelector", SELECTORS)];
@@ -55,46 +60,51 @@ pub(super) fn configure(section: &Section, settings: &mut PluginOptions) -> Resu
     let file = match (file, decoding) {
         (Ok(file), Decoding::Unversioned) => file.folded(&shape),
         (Ok(file), _) => file.typed().map_err(|why| why.to_string())?,
-        (Err(why), _) if *name == "PodNodeSelector" => {
-            tracing::warn!("{}: {why}: PodNodeSelector runs without its configuration", section.path.display());
-            return Ok(());
-        }
         (Err(why), _) => return Err(why.to_string()),
     };
     let (api_version, kind) = (file.api_version.clone(), file.kind.clone());
     let mut config = if matches!(decoding, Decoding::Strict) {
         file.shaped(&shape).map_err(|why| why.to_string())?
     } else {
-        config_files::warn(&section.path, file.dropped(&shape));
-        match *name {
-            "PodNodeSelector" => usable_selectors(section, &file),
-            _ => file.decoded(&shape).map_err(|why| why.to_string())?,
+        if let Some(mistake) = lost_restriction(name, &file, &shape) {
+            return Err(mistake.to_string());
         }
+        config_files::warn(&section.path, file.dropped(&shape));
+        file.decoded(&shape).map_err(|why| why.to_string())?
     };
     config.set(&["apiVersion"], api_version);
     config.set(&["kind"], kind);
+    if let Some(mistake) = misspelled_limited_resource(&config) {
+        return Err(mistake);
+    }
     settings.configure(name, &config).map(drop).map_err(|why| why.to_string())
 }
 
-/// Returns PodNodeSelector's configuration without the entries that are not strings, which upstream skips too.
-fn usable_selectors(section: &Section, file: &Untyped) -> Value {
-    let warn = |path: &str, cause: String| config_files::warn(&section.path, [file.warning(path, cause)]);
-    let mut config = Value::object();
-    let Some(selectors) = file.document.get(SELECTORS).and_then(Value::as_object) else {
-        warn(SELECTORS, format!("{SELECTORS} is missing or not a map, so PodNodeSelector has no selectors"));
-        return config;
-    };
-    for (namespace, selector) in selectors {
-        match selector {
-            Value::String(_) => config.set(&[SELECTORS, namespace], selector.clone()),
-            Value::Null => {}
-            _ => warn(
-                &format!("{SELECTORS}.{namespace}"),
-                format!("the selector for {namespace:?} is not a string and is ignored"),
-            ),
+/// Finds an ignored field that was meant to restrict pods. Differs: upstream runs without the restriction.
+fn lost_restriction(plugin: &str, file: &Untyped, shape: &Schema) -> Option<Warning> {
+    match (plugin, file.document.get(SELECTORS).and_then(Value::as_object)) {
+        ("PodTolerationRestriction", _) => Some(file.warning("", misspelled_key(&file.document, shape)?.to_string())),
+        ("PodNodeSelector", None) => {
+            let ignored = file.dropped(shape).into_iter().next()?;
+            let cause = format!("{} (the selectors belong below {SELECTORS}, which has none)", ignored.cause);
+            Some(Warning { cause, ..ignored })
         }
+        ("PodNodeSelector", Some(selectors)) if selectors.get(CLUSTER_SELECTOR).is_none() => {
+            let (given, _) = selectors.iter().find(|(key, _)| nearest(key, [CLUSTER_SELECTOR]).is_some())?;
+            let mistake = MisspelledKey { given: given.clone(), meant: CLUSTER_SELECTOR.into() };
+            Some(file.warning(&format!("{SELECTORS}.{given}"), mistake.to_string()))
+        }
+        _ => None,
     }
-    config
+}
+
+/// Finds a misspelled built-in resource in ResourceQuota's configuration. Differs: upstream then limits nothing.
+fn misspelled_limited_resource(config: &Value) -> Option<String> {
+    items(config, &["limitedResources"]).iter().enumerate().find_map(|(index, limited)| {
+        let group = limited.str_at(&["apiGroup"]).unwrap_or_default();
+        let miss = crate::files::built_in().near_miss(group, limited.str_at(&["resource"])?)?;
+        miss.meant.is_some().then(|| format!("limitedResources[{index}]: {}", miss.cause))
+    })
 }
 
 fn event_limits() -> Schema {

@@ -2,7 +2,11 @@
 
 use strsim::osa_distance;
 
-use crate::go_text::quote;
+use crate::{
+    Str, Value,
+    go_text::quote,
+    schema::{Schema, Shape},
+};
 
 /// The length beyond which a text is no mistyped name.
 const MAX_LENGTH: usize = 100;
@@ -37,6 +41,31 @@ fn nearest_among<'a>(given: &str, known: &mut dyn Iterator<Item = &'a str>) -> O
 /// Returns `; did you mean "NAME"?` for the [`nearest`] name, or nothing.
 pub fn suggestion<'a>(given: &str, known: impl IntoIterator<Item = &'a str>) -> String {
     nearest(given, known).map(|name| format!("; did you mean {}?", quote(name))).unwrap_or_default()
+}
+
+/// A key that its schema lacks, and that is nearly a known one.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("unknown field {}; did you mean {}?", quote(.given), quote(.meant))]
+pub struct MisspelledKey {
+    /// The key.
+    pub given: Str,
+    /// The known key.
+    pub meant: Str,
+}
+
+/// Returns the first key in a value, at any depth, that has a [`nearest`] field in the schema but is none itself.
+pub fn misspelled_key(value: &Value, shape: &Schema) -> Option<MisspelledKey> {
+    match (&shape.resolve().shape, value) {
+        (Shape::List(item), Value::Array(items)) => items.iter().find_map(|value| misspelled_key(value, item)),
+        (Shape::Object(known), Value::Object(given)) => given.iter().find_map(|(key, value)| {
+            if let Some(field) = known.field(key) {
+                return misspelled_key(value, &field.schema);
+            }
+            let meant = nearest(key, known.fields.iter().map(|field| field.name.as_str()))?;
+            Some(MisspelledKey { given: key.clone(), meant: meant.into() })
+        }),
+        _ => None,
+    }
 }
 
 #[cfg(test)]

@@ -165,6 +165,11 @@ impl Enablement {
         self.versions.get(&GroupVersion::new(group, version)).copied()
     }
 
+    /// Returns the resources that are disabled by name.
+    pub fn disabled_resources(&self) -> impl Iterator<Item = &GroupVersionResource> {
+        self.resources.iter().filter(|(_, on)| !**on).map(|(resource, _)| resource)
+    }
+
     /// Returns the versions enabled by name.
     pub(super) fn named_versions(&self) -> impl Iterator<Item = &GroupVersion> {
         self.versions.iter().filter(|(_, on)| **on).map(|(version, _)| version)
