@@ -51,7 +51,7 @@ impl Endpoint for Backend {
         if let Err(why) = identify(&mut headers, &request.user, self.proxied.sends_uids) {
             return Ok(unreachable(&why));
         }
-        if let Ok(mut id) = HeaderValue::from_str(&request.audit_id) {
+        if let Ok(mut id) = HeaderValue::from_bytes(request.audit_id.as_bytes()) {
             id.set_sensitive(true); // keeps it from evicting the repeated headers from HPACK's table
             headers.insert("audit-id", id);
         }

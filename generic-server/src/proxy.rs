@@ -262,19 +262,24 @@ pub fn strip(headers: &mut HeaderMap) {
     }
 }
 
+/// Sets a header that the target trusts to come from this server. A value with control characters cannot be sent, and the
+/// client's own header is removed even then.
+pub fn replace_header(headers: &mut HeaderMap, name: &'static str, value: &[u8]) {
+    headers.remove(name);
+    if let Ok(value) = HeaderValue::from_bytes(value) {
+        headers.insert(name, value);
+    }
+}
+
 /// Adds headers that identify the client and how the request arrived.
 fn forwarded(headers: &mut HeaderMap, request: &Request) {
     if let Some(peer) = request.extensions.get::<Peer>() {
         let client = peer.remote.ip().to_canonical().to_string();
-        let before = headers.get_all("x-forwarded-for").iter().filter_map(|v| v.to_str().ok());
-        let chain = before.chain([client.as_str()]).collect::<Vec<_>>().join(", ");
-        if let Ok(value) = HeaderValue::from_str(&chain) {
-            headers.insert("x-forwarded-for", value);
-        }
+        let before = headers.get_all("x-forwarded-for").iter().map(HeaderValue::as_bytes);
+        let chain = before.chain([client.as_bytes()]).collect::<Vec<_>>().join(&b", "[..]);
+        replace_header(headers, "x-forwarded-for", &chain);
     }
-    if let Ok(value) = HeaderValue::from_str(request.info.path.as_str()) {
-        headers.insert("x-forwarded-uri", value);
-    }
+    replace_header(headers, "x-forwarded-uri", request.info.path.as_bytes());
     let host = request.headers.get(header::HOST).cloned();
     if let Some(host) = host.or_else(|| request.uri.authority().and_then(|a| HeaderValue::from_str(a.as_str()).ok())) {
         headers.insert("x-forwarded-host", host);
@@ -285,6 +290,15 @@ fn forwarded(headers: &mut HeaderMap, request: &Request) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn client_cannot_supply_a_replaced_header() {
+        for (path, expected) in [("/josé", Some("/josé".as_bytes())), ("/a\nb", None)] {
+            let mut sent = headers(&[("x-forwarded-uri", "/forged")]);
+            replace_header(&mut sent, "x-forwarded-uri", path.as_bytes());
+            assert_eq!(sent.get("x-forwarded-uri").map(HeaderValue::as_bytes), expected);
+        }
+    }
 
     fn headers(pairs: &[(&'static str, &'static str)]) -> HeaderMap {
         let mut headers = HeaderMap::new();

@@ -53,7 +53,7 @@ pub fn bytes(code: StatusCode, content_type: &str, body: Body) -> Response {
     let mut response = HttpResponse::new(body);
     *response.status_mut() = code;
     response.headers_mut().reserve(USUAL_HEADERS);
-    if let Ok(value) = HeaderValue::from_str(content_type) {
+    if let Ok(value) = HeaderValue::from_bytes(content_type.as_bytes()) {
         response.headers_mut().insert(header::CONTENT_TYPE, value);
     }
     response

@@ -200,7 +200,7 @@ impl Endpoint for Reroute {
             return Ok(text(StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")));
         }
         headers.insert(PROXIED, HeaderValue::from_static("true"));
-        if let Ok(id) = HeaderValue::from_str(&request.audit_id) {
+        if let Ok(id) = HeaderValue::from_bytes(request.audit_id.as_bytes()) {
             headers.insert("audit-id", id);
         }
         tracing::debug!(%address, path, "proxying request to a peer API server");

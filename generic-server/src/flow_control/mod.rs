@@ -69,8 +69,8 @@ impl Flow {
         Some(Flow {
             precedence: schema.at(&["spec", "matchingPrecedence"]).and_then(Value::as_i64).unwrap_or(0),
             name: name.into(),
-            uid: HeaderValue::from_str(schema.str_at(&["metadata", "uid"]).unwrap_or("")).ok()?,
-            level_uid: HeaderValue::from_str(level_uid).ok()?,
+            uid: HeaderValue::from_bytes(schema.str_at(&["metadata", "uid"]).unwrap_or("").as_bytes()).ok()?,
+            level_uid: HeaderValue::from_bytes(level_uid.as_bytes()).ok()?,
             distinguisher,
             rules: rules.iter().map(Rule::new).collect(),
             metrics: levels.metrics().flow(level.name(), name),

@@ -90,7 +90,7 @@ fn failed(error: &io::Error) -> Response {
 fn moved(to: &str) -> Response {
     let mut response = Response::new(Body::empty());
     *response.status_mut() = StatusCode::MOVED_PERMANENTLY;
-    if let Ok(to) = HeaderValue::from_str(to) {
+    if let Ok(to) = HeaderValue::from_bytes(to.as_bytes()) {
         response.headers_mut().insert(header::LOCATION, to);
     }
     response

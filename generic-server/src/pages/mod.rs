@@ -119,7 +119,7 @@ fn page(
             let accepted = Accepted { media, form: Form::Whole, pretty: false };
             let mut response = response::document(StatusCode::OK, &document, accepted);
             let content_type = format!("{};g={GROUP};v={version};as={kind}", media.name());
-            if let Ok(content_type) = HeaderValue::from_str(&content_type) {
+            if let Ok(content_type) = HeaderValue::from_bytes(content_type.as_bytes()) {
                 response.headers_mut().insert(CONTENT_TYPE, content_type);
             }
             if version == "v1alpha1" {

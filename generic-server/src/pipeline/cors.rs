@@ -28,7 +28,7 @@ impl Cors {
         if !self.0.is_match(origin) {
             return;
         }
-        let Ok(origin) = HeaderValue::from_str(origin) else { return };
+        let Ok(origin) = HeaderValue::from_bytes(origin.as_bytes()) else { return };
         let set = |headers: &mut HeaderMap, name, value| headers.insert(name, HeaderValue::from_static(value));
         headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);
         set(headers, header::ACCESS_CONTROL_ALLOW_METHODS, "POST, GET, OPTIONS, PUT, DELETE, PATCH");

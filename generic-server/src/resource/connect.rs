@@ -136,7 +136,7 @@ impl ConnectEndpoint {
         let mut headers = proxy::headers_of(request);
         for (name, value) in own {
             let name = HeaderName::try_from(name).map_err(Status::internal_error)?;
-            headers.insert(name, HeaderValue::try_from(value).map_err(Status::internal_error)?);
+            headers.insert(name, HeaderValue::from_bytes(value.as_bytes()).map_err(Status::internal_error)?);
         }
         let answer = proxy::forward(&client, request, target, headers).await;
         answer.map_err(|error| Status::service_unavailable(format!("error trying to reach service: {error}")))

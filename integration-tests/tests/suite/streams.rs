@@ -457,4 +457,6 @@ fn pages_of_pods_lead_back_to_them() {
         assert!(asked.lines().any(|own| own == line), "{line}: {asked}");
     }
     assert!(!asked.contains("x-forwarded-host") && !asked.contains("authorization"), "{asked}");
+    let (base, reply) = ask(plain, "", "/jos%C3%A9");
+    assert!(reply.text().contains(&format!("x-forwarded-uri: {base}/jos")), "{}", reply.text());
 }

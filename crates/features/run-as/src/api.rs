@@ -97,7 +97,7 @@ impl Api {
         let mut request = Request::builder().method(method).uri(format!("{server}{path}"));
         request = request.header(header::CONTENT_TYPE, media).header(header::USER_AGENT, "kube-apiserver-run-as");
         if let Some(token) = &self.token {
-            request = request.header(header::AUTHORIZATION, format!("Bearer {token}"));
+            request = request.header(header::AUTHORIZATION, format!("Bearer {token}").into_bytes());
         }
         let request = request.body(outbound::full(body))?;
         let exchange = async {

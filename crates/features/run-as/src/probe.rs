@@ -42,7 +42,7 @@ async fn attempt(client: &HttpsClient, probe: &Value, port: u16) -> Result<()> {
     let url = format!("{scheme}://127.0.0.1:{port}/{path}");
     let mut request = Request::get(&url).header("connection", "close");
     for header in items(get, &["httpHeaders"]) {
-        request = request.header(text(header, &["name"]), text(header, &["value"]));
+        request = request.header(text(header, &["name"]), text(header, &["value"]).as_bytes());
     }
     let response = client.request(request.body(outbound::full(""))?).await;
     let status = response.map_err(|error| anyhow!("{url}: {}", outbound::root_cause(&error)))?.status();

@@ -160,8 +160,21 @@ fn impersonation(pairs: &[(String, String)]) -> Result<HeaderMap, KubeconfigErro
         let wrong = |name: String, why: String| KubeconfigError::Impersonation { name, why };
         let name =
             HeaderName::from_bytes(name.as_bytes()).map_err(|error| wrong(format!("{name:?}"), error.to_string()))?;
-        let value = HeaderValue::from_str(value).map_err(|error| wrong(name.to_string(), error.to_string()))?;
+        let value =
+            HeaderValue::from_bytes(value.as_bytes()).map_err(|error| wrong(name.to_string(), error.to_string()))?;
         headers.append(name, value);
     }
     Ok(headers)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_beyond_ascii_are_sent_as_utf8() {
+        let user = |name: &str| impersonation(&[("Impersonate-User".to_owned(), name.to_owned())]);
+        assert_eq!(user("josé").expect("valid")["impersonate-user"].as_bytes(), "josé".as_bytes());
+        assert!(user("a\nb").is_err());
+    }
 }

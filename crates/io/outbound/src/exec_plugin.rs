@@ -145,7 +145,7 @@ impl ExecPlugin {
 
 /// Builds a sensitive header value; `None` if the text is not valid in a header.
 pub(crate) fn secret_header(text: &str) -> Option<HeaderValue> {
-    let mut value = HeaderValue::from_str(text).ok()?;
+    let mut value = HeaderValue::from_bytes(text.as_bytes()).ok()?;
     value.set_sensitive(true);
     Some(value)
 }

@@ -134,7 +134,7 @@ async fn send(
     let mut request =
         Request::get(uri).header(header::USER_AGENT, "Go-http-client/1.1").header(header::ACCEPT_ENCODING, "gzip");
     if let Some(token) = token {
-        request = request.header(header::AUTHORIZATION, format!("Bearer {token}"));
+        request = request.header(header::AUTHORIZATION, format!("Bearer {token}").into_bytes());
     }
     let request = request.body(Bytes::new()).map_err(|e| failed(url, GetFailure::Place(e.to_string())))?;
     match tokio::time::timeout_at(deadline, client.send_buffered(request, None, deadline - Instant::now())).await {

@@ -142,7 +142,7 @@ fn pairs(name: &str, list: &str) -> BTreeMap<String, String> {
 
 fn headers(name: &str, pairs: &BTreeMap<String, String>) -> HeaderMap {
     let header = |key: &str, value: &str| {
-        let mut value = HeaderValue::from_str(value.trim()).ok()?;
+        let mut value = HeaderValue::from_bytes(value.trim().as_bytes()).ok()?;
         value.set_sensitive(true);
         Some((HeaderName::from_bytes(key.as_bytes()).ok()?, value))
     };

@@ -250,7 +250,7 @@ where
     let asked = request.query.get("hash");
     if asked.is_some_and(|asked| asked != hash) {
         let mut out = response(StatusCode::MOVED_PERMANENTLY, Some(JSON), Body::empty());
-        if let Ok(to) = HeaderValue::from_str(&format!("{}?hash={hash}", request.uri.path())) {
+        if let Ok(to) = HeaderValue::from_bytes(format!("{}?hash={hash}", request.uri.path()).as_bytes()) {
             out.headers_mut().insert(header::LOCATION, to);
         }
         return Ok(out);

@@ -261,8 +261,8 @@ fn headers_for(request: &Request, host: &str, path: Option<String>) -> HeaderMap
     if let Ok(host) = HeaderValue::from_str(host) {
         headers.insert(header::HOST, host);
     }
-    if let Some(path) = path.and_then(|path| HeaderValue::from_str(&path).ok()) {
-        headers.insert("x-forwarded-uri", path);
+    if let Some(path) = path {
+        generic_server::proxy::replace_header(&mut headers, "x-forwarded-uri", path.as_bytes());
     }
     headers
 }
@@ -279,7 +279,7 @@ fn with_slash(uri: &Uri) -> Response {
     let mut response = response::text(StatusCode::MOVED_PERMANENTLY, "");
     let headers = response.headers_mut();
     headers.clear();
-    if let Ok(location) = HeaderValue::from_str(&format!("{}/{query}", uri.path())) {
+    if let Ok(location) = HeaderValue::from_bytes(format!("{}/{query}", uri.path()).as_bytes()) {
         headers.insert(header::LOCATION, location);
     }
     response

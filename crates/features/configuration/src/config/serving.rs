@@ -222,7 +222,7 @@ fn hsts(directives: &[String]) -> Option<HeaderValue> {
         Some(("max-age", seconds)) => !seconds.is_empty() && seconds.bytes().all(|byte| byte.is_ascii_digit()),
         _ => directive == "includeSubDomains" || directive == "preload",
     };
-    directives.iter().all(is_known).then(|| HeaderValue::from_str(&directives.join("; ")).ok()).flatten()
+    directives.iter().all(is_known).then(|| HeaderValue::from_bytes(directives.join("; ").as_bytes()).ok()).flatten()
 }
 
 fn stream_grace(flags: &Parsed, findings: &mut Findings) -> std::time::Duration {

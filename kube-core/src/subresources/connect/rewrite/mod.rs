@@ -25,7 +25,7 @@ pub(super) fn rewritten(mut answer: Response, place: Place) -> Result<Response, 
             )));
         }
         let rewritten = place.rewrite(&location).unwrap_or(location);
-        if let Ok(value) = HeaderValue::from_str(&rewritten) {
+        if let Ok(value) = HeaderValue::from_bytes(rewritten.as_bytes()) {
             answer.headers_mut().insert(header::LOCATION, value);
         }
         return Ok(answer);
