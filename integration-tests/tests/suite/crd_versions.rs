@@ -256,6 +256,94 @@ fn writes_keep_hidden_fields_and_remove_withdrawn_ones() {
     }
 }
 
+/// Starts a server whose v1 lacks `retention`, which v2 requires, and `note`, `data.new` and `spec.new`.
+fn start_with_top_level_fields() -> Server {
+    let text = json!({"type": "string"});
+    let version = |name: &str, fields: Value| {
+        let mut version = version_with(name, fields.clone());
+        version["schema"]["openAPIV3Schema"]["properties"]["data"] = json!({"type": "object", "properties": fields});
+        version
+    };
+    let mut new = version("v2", json!({"old": text, "new": text}));
+    let root = &mut new["schema"]["openAPIV3Schema"];
+    root["properties"]["retention"] = text.clone();
+    root["properties"]["note"] = text.clone();
+    root["required"] = json!(["retention"]);
+    start_with(&[version("v1", json!({"old": text})), new])
+}
+
+fn top_level_fields() -> Value {
+    json!({"spec": {"replicas": 1, "new": "s"}, "data": {"old": "a", "new": "b"}, "retention": "90d", "note": "n"})
+}
+
+/// Returns a stored object without its type, metadata and status.
+fn content(server: &Server, name: &str) -> Value {
+    let mut object = stored(server, name);
+    let is_content = |name: &str| !["apiVersion", "kind", "metadata", "status"].contains(&name);
+    object.as_object_mut().expect("an object").retain(|name, _| is_content(name));
+    object
+}
+
+#[test]
+fn writes_keep_hidden_fields_outside_the_spec() {
+    let server = start_with_top_level_fields();
+    apply(&server, "v2", "a", "git", top_level_fields());
+    let mut annotated = server.request("GET", &path("v1", "a"), None).json();
+    annotated["metadata"]["annotations"] = json!({"a": "b"});
+    for (method, name, body) in [
+        ("PUT", "a", annotated),
+        ("PATCH", "a", json!({"metadata": {"labels": {"a": "b"}}})),
+        ("PATCH", "a/status", json!({"status": {"seen": 1}, "note": null})),
+        ("PATCH", "a/scale", json!({"spec": {"replicas": 1}})),
+    ] {
+        assert_eq!(server.request(method, &path("v1", name), Some(&body)).status, 200);
+        assert_eq!(content(&server, "a"), top_level_fields(), "{method} {name} {body}");
+    }
+    apply(&server, "v1", "a", "operator", json!({"status": {"seen": 1, "replicas": 1}}));
+    apply(&server, "v1", "a", "helm", json!({"data": {"old": "a"}}));
+    assert_eq!(content(&server, "a"), top_level_fields());
+
+    // A change of another member leaves the spec whole.
+    patch(&server, "v1", "a", &json!({"data": {"old": "c"}}));
+    assert_eq!(content(&server, "a"), json!({"spec": {"replicas": 1, "new": "s"}, "data": {"old": "c"}}));
+}
+
+#[test]
+fn hidden_fields_outside_the_spec_can_be_removed() {
+    let server = start_with_top_level_fields();
+    apply(&server, "v2", "a", "git", top_level_fields());
+    let refused = server.request("PATCH", &path("v1", "a"), Some(&json!({"retention": null})));
+    assert!(refused.status == 422 && refused.text().contains("retention: Required value"), "{}", refused.text());
+    patch(&server, "v1", "a", &json!({"note": null}));
+    let mut expected = top_level_fields();
+    expected.as_object_mut().unwrap().remove("note");
+    assert_eq!(content(&server, "a"), expected);
+
+    apply(&server, "v2", "a", "helm", json!({"retention": "90d"}));
+    let shown = json!({"spec": {"replicas": 1}, "data": {"old": "a"}});
+    apply(&server, "v1", "a", "git", shown);
+    assert_eq!(content(&server, "a"), json!({"spec": {"replicas": 1}, "data": {"old": "a"}, "retention": "90d"}));
+}
+
+#[test]
+fn policies_see_hidden_fields_outside_the_spec() {
+    const ADMISSION: &str = "/apis/admissionregistration.k8s.io/v1";
+    let server = start_with_top_level_fields();
+    apply(&server, "v2", "a", "git", top_level_fields());
+    let rule = json!({"apiGroups": [GROUP], "apiVersions": ["v2"], "resources": ["maps"], "operations": ["UPDATE"]});
+    let validation = json!({"expression": "false", "messageExpression": "object.retention + object.data.new"});
+    let policy = json!({"matchConstraints": {"resourceRules": [rule]}, "validations": [validation]});
+    let binding = json!({"policyName": "p", "validationActions": ["Deny"]});
+    for (plural, spec) in [("validatingadmissionpolicies", policy), ("validatingadmissionpolicybindings", binding)] {
+        server.made(&format!("{ADMISSION}/{plural}"), json!({"metadata": {"name": "p"}, "spec": spec}));
+    }
+    let label = json!({"metadata": {"labels": {"env": "prod"}}});
+    server.in_the_end("the policy sees the kept fields", || {
+        let reply = server.request("PATCH", &format!("{}?dryRun=All", path("v1", "a")), Some(&label));
+        reply.text().contains("denied request: 90db")
+    });
+}
+
 #[test]
 fn hidden_parts_of_nested_values() {
     let text = json!({"type": "string"});

@@ -210,15 +210,16 @@ pub(crate) async fn track(
     }
 }
 
-/// Returns the spec of `stored` without the fields that an apply withdraws, although its version does not show them.
-pub(super) fn spec_without_withdrawn(
+/// Returns a part of `stored` without the fields that an apply withdraws, although its version does not show them.
+pub(super) fn without_withdrawn(
     write: &Write<'_>,
     registry: &Registry,
     stored: &Value,
     (new, old): (&Value, &Value),
+    part_of: &dyn Fn(&Value) -> Value,
 ) -> Option<Value> {
     with_write(write.row, &Siblings::of(registry, &[]), &write.options.field_manager, write.subresource, |w| {
-        apply::spec_without_withdrawn(stored, (new, old), &registry.row.schema, w)
+        apply::without_withdrawn(stored, (new, old), part_of, &registry.row.schema, w)
     })
 }
 

@@ -17,7 +17,7 @@ mod expiry;
 pub mod external;
 pub mod field_manager;
 mod guaranteed_update;
-mod hidden_spec;
+mod hidden_fields;
 mod internal_writes;
 mod lister;
 mod listers;

@@ -23,7 +23,7 @@ use super::{
     budgets::Addition,
     consult::Turn,
     guaranteed_update::{Attempt, Current, GuaranteedUpdate, State, is_too_large},
-    hidden_spec,
+    hidden_fields,
     lossy::LossyVersion,
     metadata,
     reserve::HeldReservation,
@@ -277,9 +277,9 @@ impl Registry {
             to_store = step.complete(write, &to_store, Some(previous), mutated).await?;
             whole = self.show_completed(&mut new, &to_store, Some(&current.value))?;
         }
-        let with_hidden = self.with_hidden_spec(write, change, (&to_store, old), &current.value)?;
+        let with_hidden = self.with_hidden_fields(write, change, (&to_store, old), &current.value)?;
         if let Some(with_hidden) = &with_hidden {
-            whole = Some(hidden_spec::for_admission(&new, with_hidden, &current.value)?);
+            whole = Some(hidden_fields::for_admission(&new, with_hidden, &current.value)?);
         }
         let attributes = write.attributes(Operation::Update, name, Some(old)).with_whole_objects(whole);
         attributes.note_requested_version(change.requested_version());

@@ -38,7 +38,7 @@ pub use scale::Scale;
 pub use times::{Compared, keep_times};
 use types::Type;
 use updater::{Conflict, Failure, Updater};
-pub use withdrawn::spec_without_withdrawn;
+pub use withdrawn::without_withdrawn;
 
 use crate::{
     Str, Value,
