@@ -5,7 +5,6 @@
 //! pipe's reader may be slow), are large or start a new file, and all lines for a while after a slow write.
 
 use std::{
-    fs::{File, OpenOptions},
     io::{self, IoSlice, Write},
     mem,
     sync::Arc,
@@ -136,14 +135,7 @@ impl Log {
     /// The file cannot be created or opened, or the thread cannot be spawned.
     pub fn file(file: LogFile, format: Format, metrics: &Metrics) -> io::Result<Self> {
         file.ensure()?;
-        let target = match file.max_bytes {
-            None => {
-                let file = OpenOptions::new().append(true).open(&file.path)?;
-                Target::Plain { is_regular: file.metadata()?.is_file(), file }
-            }
-            Some(_) => Target::Rotating(Rotating::new(file)?),
-        };
-        Self::start(target, format, metrics)
+        Self::start(Target::File(Rotating::new(file)?), format, metrics)
     }
 
     fn start(target: Target, format: Format, metrics: &Metrics) -> io::Result<Self> {
@@ -307,8 +299,7 @@ impl Shared {
 
 enum Target {
     Stdout(io::Stdout),
-    Plain { file: File, is_regular: bool },
-    Rotating(Rotating),
+    File(Rotating),
 }
 
 struct Writer {
@@ -323,14 +314,7 @@ impl Writer {
     fn room(&self) -> usize {
         match &self.target {
             Target::Stdout(_) => 0,
-            Target::Plain { is_regular, .. } => {
-                if *is_regular {
-                    AT_ONCE
-                } else {
-                    0
-                }
-            }
-            Target::Rotating(rotating) => rotating.room().try_into().unwrap_or(AT_ONCE).min(AT_ONCE),
+            Target::File(rotating) => rotating.room().try_into().unwrap_or(AT_ONCE).min(AT_ONCE),
         }
     }
 
@@ -365,10 +349,14 @@ impl Writer {
     /// Writes a prefix of the lines, and returns its length and the result.
     fn write_some(&mut self, lines: &[&Bytes]) -> (usize, io::Result<()>) {
         const TOGETHER: usize = 64;
+        if let Target::File(rotating) = &mut self.target
+            && rotating.follow_path()
+        {
+            self.is_torn = false; // the partial line is in the old file
+        }
         let (count, file): (usize, &mut dyn Write) = match &mut self.target {
             Target::Stdout(stdout) => (lines.len().min(TOGETHER), stdout),
-            Target::Plain { file, .. } => (lines.len().min(TOGETHER), file),
-            Target::Rotating(rotating) => match rotating.room_for(&lines[..lines.len().min(TOGETHER)]) {
+            Target::File(rotating) => match rotating.room_for(&lines[..lines.len().min(TOGETHER)]) {
                 Ok((count, file)) => (count, file),
                 Err((count, error)) => return (count, Err(error)),
             },

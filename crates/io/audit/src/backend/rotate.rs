@@ -1,4 +1,4 @@
-//! Size-based log rotation. A dedicated thread compresses and deletes rotated files. File names and order match
+//! The log's file, and its rotation by size. A dedicated thread compresses and deletes rotated files. File names and order match
 //! upstream's, so either server can continue with the other's files.
 
 use std::{
@@ -8,6 +8,7 @@ use std::{
     path::{Path, PathBuf},
     sync::mpsc::{Receiver, SyncSender, sync_channel},
     thread,
+    time::{Duration, Instant},
 };
 
 use apimachinery::meta::time::{TimeForm, Timestamp};
@@ -31,14 +32,18 @@ pub struct LogFile {
 
 const COMPRESSED: &str = ".gz";
 const DAY: i64 = 24 * 60 * 60;
+/// How often a write first checks that the open file is still the one at the log's path.
+const PATH_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 impl LogFile {
     /// Creates the file and its directory if missing.
     pub(super) fn ensure(&self) -> io::Result<()> {
-        if let Some(folder) = self.path.parent().filter(|folder| !folder.as_os_str().is_empty()) {
-            fs::DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
-        }
+        self.create_folder()?;
         OpenOptions::new().create(true).append(true).mode(0o600).open(&self.path).map(drop)
+    }
+
+    fn create_folder(&self) -> io::Result<()> {
+        fs::DirBuilder::new().recursive(true).mode(0o700).create(self.folder())
     }
 
     fn folder(&self) -> &Path {
@@ -162,7 +167,7 @@ fn compress(path: &Path) -> io::Result<()> {
     }
 }
 
-/// An open rotating log file.
+/// An open log file, which is rotated if it has a maximum size.
 pub(super) struct Rotating {
     options: LogFile,
     max: u64,
@@ -172,6 +177,8 @@ pub(super) struct Rotating {
     is_regular: bool,
     /// The bytes that count toward the next rotation.
     size: u64,
+    /// When [`Rotating::follow_path`] looks at the path again.
+    next_path_check: Instant,
     tidy: SyncSender<()>,
 }
 
@@ -185,7 +192,50 @@ impl Rotating {
             supervisor::supervise_blocking("audit-log-tidy", || tidy_when_asked(&of_thread, &requests));
         })?;
         let max = options.max_bytes.unwrap_or(u64::MAX);
-        Ok(Rotating { options, max, file: None, is_regular: false, size: 0, tidy })
+        let next_path_check = Instant::now();
+        let mut log = Rotating { options, max, file: None, is_regular: false, size: 0, next_path_check, tidy };
+        if log.options.max_bytes.is_none() {
+            log.reopen(0)?;
+        }
+        Ok(log)
+    }
+
+    /// Closes the file if another program has deleted or moved it, so that the next write opens the path again. Returns
+    /// whether it did.
+    ///
+    /// Differs: upstream goes on writing to a deleted file, where nobody can read the events.
+    pub(super) fn follow_path(&mut self) -> bool {
+        let now = Instant::now();
+        if !self.is_regular || now < self.next_path_check {
+            return false;
+        }
+        self.next_path_check = now + PATH_CHECK_INTERVAL;
+
+        // On NFS, a deleted file has no metadata.
+        let own = self.file.as_ref().and_then(|file| file.metadata().ok());
+        let path = &self.options.path;
+        let found = fs::metadata(path).ok();
+        if own.as_ref().zip(found.as_ref()).is_some_and(|(own, it)| (own.dev(), own.ino()) == (it.dev(), it.ino())) {
+            return false;
+        }
+
+        let is_deleted = own.as_ref().is_none_or(|own| own.nlink() == 0);
+        if is_deleted {
+            tracing::warn!(path = %path.display(), "the audit log was deleted, so a new file is started");
+            // Closing the file frees its space, which a full disk needs for the new one.
+            self.file = None;
+        }
+        let opened = match own {
+            Some(own) if found.is_none() => self.options.create_folder().and_then(|()| open_like(path, &own)),
+            _ => OpenOptions::new().append(true).open(path),
+        };
+        // A file that was only moved is a better place for events than none.
+        if opened.is_err() && !is_deleted {
+            return false;
+        }
+        self.file = None;
+        self.is_regular = false;
+        true
     }
 
     /// Returns the remaining capacity in bytes, if the file is open and regular.
@@ -234,7 +284,9 @@ impl Rotating {
         };
         self.size = if is_full { 0 } else { found.len() };
         (self.file, self.is_regular) = (Some(file), found.is_file());
-        let _ = self.tidy.try_send(()); // one pending request is enough
+        if self.options.max_bytes.is_some() {
+            let _ = self.tidy.try_send(()); // one pending request is enough
+        }
         Ok(())
     }
 
@@ -351,6 +403,56 @@ mod tests {
         fs::write(&options.path, "").expect("truncated");
         (0..2).for_each(|_| write_line(&mut log));
         assert_eq!((fs::read(&options.path).expect("a file"), names(folder.path()).len()), (vec![b'x'; 80], 2));
+    }
+
+    /// Writes a line as the first write after [`PATH_CHECK_INTERVAL`] does.
+    fn write_later(log: &mut Rotating) -> io::Result<()> {
+        log.next_path_check = Instant::now();
+        log.follow_path();
+        let line = Bytes::from_static(b"later\n");
+        log.room_for(&[&line]).map_err(|(_, error)| error)?.1.write_all(&line)
+    }
+
+    #[test]
+    fn log_returns_to_its_path() {
+        let removals: [fn(&Path) -> io::Result<()>; 4] = [
+            |path| fs::remove_file(path),
+            |path| fs::remove_dir_all(path.parent().expect("a folder")),
+            |path| fs::rename(path, path.with_extension("1")),
+            |path| fs::copy(path, path.with_extension("1")).and_then(|_| fs::rename(path.with_extension("1"), path)),
+        ];
+        for max_bytes in [None, Some(100)] {
+            for (index, remove) in removals.iter().enumerate() {
+                let folder = tempfile::tempdir().expect("a folder");
+                let options = LogFile { max_bytes, ..file(&folder.path().join("logs"), 0, 0, false) };
+                let mut log = Rotating::new(options.clone()).expect("a log");
+                write_line(&mut log);
+                fs::set_permissions(&options.path, fs::Permissions::from_mode(0o640)).expect("ours");
+                remove(&options.path).expect("removed");
+                write_later(&mut log).expect("written");
+                assert!(fs::read(&options.path).expect("a file").ends_with(b"later\n"), "{index}");
+                assert_eq!(fs::metadata(&options.path).expect("a file").mode() & 0o777, 0o640, "{index}");
+            }
+        }
+    }
+
+    #[test]
+    fn blocked_path_fails_only_a_deleted_log() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let options = file(folder.path(), 0, 0, false);
+        let moved = folder.path().join("moved");
+        let mut log = Rotating::new(options.clone()).expect("a log");
+        write_line(&mut log);
+        fs::rename(&options.path, &moved).expect("moved");
+        std::os::unix::fs::symlink("missing/audit.log", &options.path).expect("a link");
+        write_later(&mut log).expect("written");
+        assert!(fs::read(&moved).expect("a file").ends_with(b"later\n"));
+
+        fs::remove_file(&moved).expect("removed");
+        assert!(write_later(&mut log).is_err() && write_later(&mut log).is_err());
+        fs::remove_file(&options.path).expect("removed");
+        write_later(&mut log).expect("written");
+        assert_eq!(fs::read(&options.path).expect("a file"), b"later\n");
     }
 
     #[test]
