@@ -83,12 +83,19 @@ async fn etcd(config: &Config, opened: &Opened) -> Result<Report> {
     }
     let backing = backing(&config, opened, stores.main, stores.placement);
     let (mut report, survey) = objects::check(&config, &backing, "etcd").await;
-    let left_behind = stores::LeftBehind::find(&config);
-    if let Some(left_behind) = &left_behind {
-        match left_behind.check(&backing).await {
-            Ok(Ok(())) => {}
-            Ok(Err(refusal)) => report.error(refusal),
-            Err(error) => report.outage(format!("cannot tell whether etcd has this data directory's cluster: {error}")),
+    let verdict = if let Some(left_behind) = stores::LeftBehind::find(&config) {
+        Some(left_behind.check(&backing).await)
+    } else if let Some(changed) = stores::ChangedPrefix::find(&config) {
+        Some(changed.check(&backing).await)
+    } else {
+        None
+    };
+    let has_verdict = verdict.is_some();
+    match verdict {
+        None | Some(Ok(Ok(()))) => {}
+        Some(Ok(Err(refusal))) => report.error(refusal),
+        Some(Err(error)) => {
+            report.outage(format!("cannot tell whether etcd has this data directory's cluster: {error}"))
         }
     }
     if report.objects > 0 && !report.is_incomplete {
@@ -100,7 +107,7 @@ async fn etcd(config: &Config, opened: &Opened) -> Result<Report> {
             report.warning(format!("{flag}: {disagreement}; stop the members of the wrong cluster"));
         }
     }
-    if report.objects == 0 && left_behind.is_none() {
+    if report.objects == 0 && !has_verdict {
         let prefix = &config.storage.prefix;
         report.warning(format!(
             "etcd has no objects under {prefix}, so the server would start an empty cluster; for an existing one, \

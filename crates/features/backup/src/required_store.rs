@@ -6,9 +6,10 @@ use anyhow::{Result, bail, ensure};
 use configuration::{
     config::Config,
     data_dir,
-    record::{RECORD, Record},
+    record::{RECORD, Record, shell_word},
 };
 use flags::Parsed;
+use pki::{Pki, ROOT_KEYS};
 use storage::embedded::holds_store;
 
 use super::{MIGRATED, STORE, keys::was_served};
@@ -45,18 +46,34 @@ pub fn require_store(config: &Config) -> Result<()> {
         // That was the data directory for as long as the flags had --etcd-servers.
         refuse_dropped_etcd(Path::new(&flags.text("cert-dir")))?;
     }
-    if !was_served(data_dir) {
-        return Ok(());
-    }
     let store = store.display();
     ensure!(
-        matches!(Record::read(data_dir), Ok(None)),
+        !was_served(data_dir) || matches!(Record::read(data_dir), Ok(None)),
         "the store in {store} is missing, although a server has run in this data directory; mount its disk or run \
          `kube-apiserver restore`, or remove {} to start an empty cluster with the old keys",
         data_dir.join(RECORD).display()
     );
-    tracing::warn!("a server has run here before, but {store} holds no store; the cluster starts empty");
+    ensure!(
+        config.is_data_dir_given || !names_every_key(config, &flags),
+        "the flags name every key, as those of a server on etcd do, but --etcd-servers is missing; set it, or pass \
+         --data-dir={} to start an empty cluster in an embedded store",
+        shell_word(data_dir)
+    );
+    if was_served(data_dir) {
+        tracing::warn!("a server has run here before, but {store} holds no store; the cluster starts empty");
+    }
     Ok(())
+}
+
+/// Returns whether the server generates no key. On etcd, such a server has no data directory that could record its flags.
+fn names_every_key(config: &Config, flags: &Parsed) -> bool {
+    // The operator's serving certificate may also lie in --cert-dir.
+    let has_certificate = !pki::is_unset(&Pki::given(&config.pki()).server_ca);
+    let is_set = |flag: &str| {
+        flag == "tls-cert-file" && has_certificate
+            || flags.arguments().any(|(name, value)| name == flag && !value.is_empty())
+    };
+    !ROOT_KEYS.iter().any(|key| key.is_needed(&is_set))
 }
 
 /// Refuses flags that were meant for etcd, as when a variable with its addresses is not set.

@@ -214,3 +214,65 @@ fn default_data_directory_is_followed() {
     refused(check(&[&certificates("two"), &servers]), "the embedded store in data/store");
     check(&[&certificates("one"), &servers]).unwrap();
 }
+
+#[test]
+#[ignore = "needs etcd"]
+fn changed_prefix_needs_a_cluster() {
+    let etcd = Etcd::start();
+    let servers = etcd_flag(&etcd);
+    let mut server = Server::prepare();
+    visit(&mut server, &[&servers, "--etcd-prefix=/a"], "a");
+    start_is_refused(&mut server, &[&servers], "set --etcd-prefix=/a.");
+    start_is_refused(&mut server, &[&servers, "--etcd-prefix=/typo"], "etcd has no cluster under /typo");
+    assert_eq!(visit(&mut server, &[&servers, "--etcd-prefix=a/"], "b"), "a");
+    remove(&server, "flags.json");
+    assert_eq!(visit(&mut server, &[&servers], "c"), "");
+    assert_eq!(visit(&mut server, &[&servers, "--etcd-prefix=/a"], "d"), "ab");
+}
+
+#[test]
+fn flags_that_name_every_key_need_a_data_directory() {
+    let mut server = Server::prepare();
+    let dir = server.dir().to_owned();
+    let [clients, proxies] = ["clients", "proxies"].map(Authority::new);
+    let own = clients.issue("api", &[], &["127.0.0.1"]);
+    let proxy = proxies.issue("proxy", &[], &[]);
+    let files = [
+        ("client-ca-file", &clients.pem()),
+        ("requestheader-client-ca-file", &proxies.pem()),
+        ("proxy-client-cert-file", &proxy.certificate),
+        ("proxy-client-key-file", &proxy.key),
+        ("tls-cert-file", &own.certificate),
+        ("tls-private-key-file", &own.key),
+        ("kubelet-client-certificate", &own.certificate),
+        ("kubelet-client-key", &own.key),
+        ("service-account-signing-key-file", &own.key),
+    ];
+    let mut flags = vec!["--requestheader-allowed-names=proxy".to_owned()];
+    for (flag, content) in files {
+        fs::write(dir.join(flag), content).unwrap();
+        flags.push(format!("--{flag}={}", dir.join(flag).display()));
+    }
+    let run = |arguments: &[&str], flags: &[String], variable: &str| {
+        let mut command = isolated(binary());
+        command.args(arguments).args(flags).current_dir(&dir).env("KUBE_APISERVER_TEST_FLAGS", variable);
+        let output = command.output().unwrap();
+        let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+        if output.status.success() { Ok(text) } else { Err(text) }
+    };
+
+    refused(run(&["check"], &flags, ""), "--etcd-servers is missing");
+    // A start that is not refused fails on this port.
+    let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = format!("--secure-port={}", taken.local_addr().unwrap().port());
+    refused(run(&["--bind-address=127.0.0.1", &port], &flags, ""), "--etcd-servers is missing");
+    assert!(!server.data().join("store").exists());
+    run(&["check"], &flags[..flags.len() - 1], "").unwrap();
+    run(&["check", "--etcd-servers=http://127.0.0.1:1"], &flags, "--etcd-servers=").unwrap();
+
+    // Once the store exists, the default finds it.
+    server.set_arguments(&Vec::from_iter(flags.iter().map(String::as_str)));
+    server.run();
+    server.terminate();
+    run(&["check"], &flags, "").unwrap();
+}

@@ -29,7 +29,8 @@ const IN_WORDS: [(&str, &str, &str); 7] = [
 /// Returns the configuration without its copy of the command line.
 fn settings(context: &[&str], more: &[&str]) -> String {
     let flags = flags::parse(context.iter().chain(more).map(Into::into)).expect("valid flags");
-    let (config, _) = Config::with_errors(&flags);
+    let (mut config, _) = Config::with_errors(&flags);
+    config.is_data_dir_given = false;
     format!(
         "{:?}",
         Config { shown_flags: Default::default(), record: Default::default(), warnings: Vec::new(), ..config }

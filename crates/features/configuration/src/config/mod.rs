@@ -69,6 +69,8 @@ use crate::record::Record;
 pub struct Config {
     /// `--data-dir`: the embedded store, certificates, keys, the admin's kubeconfig.
     pub data_dir: PathBuf,
+    /// Whether `--data-dir` was given, as opposed to its default.
+    pub is_data_dir_given: bool,
     /// Port, TLS, connection and shutdown settings.
     pub serving: Serving,
     /// Request limits and headers.
@@ -209,6 +211,7 @@ impl Config {
         let recording = Recording::from_flags(flags, &simulation);
         let config = Self {
             data_dir,
+            is_data_dir_given: flags.is_given("data-dir"),
             serving,
             requests,
             authentication,

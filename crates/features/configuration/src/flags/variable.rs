@@ -68,9 +68,9 @@ fn without_etcd(flags: &Parsed) -> Parsed {
     const DROPPED: [&str; 5] =
         ["etcd-servers", "etcd-servers-overrides", "etcd-cafile", "etcd-certfile", "etcd-keyfile"];
     let mut kept = Vec::from_iter(flags.arguments().filter(|(flag, _)| !DROPPED.contains(flag)));
-    let certificates = flags.text("cert-dir");
-    if flags.is_given("cert-dir") && !flags.is_given("data-dir") {
-        kept.push(("data-dir", &certificates));
+    let data_dir = flags.text(if flags.is_given("cert-dir") { "cert-dir" } else { "data-dir" });
+    if !flags.is_given("data-dir") {
+        kept.push(("data-dir", &data_dir));
     }
     flags.with_arguments(kept)
 }
@@ -125,6 +125,8 @@ mod tests {
         let flags = added("--etcd-servers=").after(&parse(given).expect("valid"));
         let expected = [("record-refusals", "true"), ("cert-dir", "certs"), ("data-dir", "certs")];
         assert_eq!(Vec::from_iter(flags.arguments()), expected);
+        let flags = added("--etcd-servers=").after(&parse(["--etcd-servers=a:1".into()]).expect("valid"));
+        assert!(flags.is_given("data-dir") && crate::data_dir::of(&flags) == crate::data_dir::default());
     }
 
     #[test]

@@ -183,10 +183,8 @@ impl<'a> Assembly<'a> {
             root: config.storage.prefix.as_str().into(),
             settings: registry_settings(config, stores.placement.clone()),
         };
-        if !environment.is_dry_run()
-            && let Some(left_behind) = stores::LeftBehind::find(config)
-        {
-            let settled = lifecycle.requested().run_until_cancelled(left_behind.settle(&backing)).await;
+        if !environment.is_dry_run() {
+            let settled = lifecycle.requested().run_until_cancelled(stores::require_cluster(config, &backing)).await;
             settled.context("stopped while waiting for etcd")??;
         }
         let family =

@@ -1,18 +1,20 @@
 //! Opens the stores: the embedded store or etcd, plus per-resource etcd overrides.
 
+mod changed_prefix;
 #[cfg(feature = "etcd")]
 pub mod etcd;
 mod left_behind;
 mod prefix;
 
-use std::{fs, path::Path, sync::Arc};
+use std::{fs, path::Path, pin::pin, sync::Arc, time::Duration};
 
 use anyhow::{Context as _, Result, ensure};
+pub use changed_prefix::ChangedPrefix;
 use configuration::config::Config;
 pub use left_behind::LeftBehind;
 use outbound::egress::Egress;
 pub use prefix::check_prefix;
-use registry::Placement;
+use registry::{Backing, Placement};
 use storage::{
     Memory, Store,
     embedded::{self, Embedded, UnsyncedFiles},
@@ -24,6 +26,11 @@ pub const EMBEDDED: &str = "store";
 pub const MIGRATING: &str = "store.migrating";
 /// The file that marks the embedded store as outdated, because the cluster has moved to etcd.
 pub const MIGRATED: &str = "MIGRATED";
+
+/// The pause after etcd has failed to answer.
+const RETRY_INTERVAL: Duration = Duration::from_secs(2);
+/// How long a start waits for etcd before it says so.
+const QUIET_WAIT: Duration = Duration::from_secs(2);
 
 /// The open stores.
 pub struct Stores {
@@ -47,6 +54,38 @@ pub(crate) fn preflight(config: &Config) -> Result<()> {
         migrating.display()
     );
     Ok(())
+}
+
+/// Refuses an etcd that lacks the data directory's cluster. Waits for etcd only if the directory gives a reason for doubt.
+pub(crate) async fn require_cluster(config: &Config, etcd: &Backing) -> Result<()> {
+    if let Some(left_behind) = LeftBehind::find(config) {
+        left_behind.settle(etcd).await
+    } else if let Some(changed) = ChangedPrefix::find(config) {
+        wait_for_verdict(|| changed.check(etcd)).await
+    } else {
+        Ok(())
+    }
+}
+
+/// Repeats a check until etcd answers, and returns the check's verdict.
+async fn wait_for_verdict<F>(check: impl Fn() -> F) -> Result<()>
+where
+    F: Future<Output = Result<Result<()>, storage::Error>>,
+{
+    let mut verdict = pin!(async {
+        loop {
+            match check().await {
+                Ok(verdict) => return verdict,
+                Err(error) => tracing::warn!(%error, "cannot read etcd; trying again"),
+            }
+            tokio::time::sleep(RETRY_INTERVAL).await;
+        }
+    });
+    if let Ok(verdict) = tokio::time::timeout(QUIET_WAIT, &mut verdict).await {
+        return verdict;
+    }
+    tracing::warn!("waiting for etcd, to check that it has this data directory's cluster");
+    verdict.await
 }
 
 /// Writes [`MIGRATED`] durably, unless the directory is mounted read-only, where no server can use the store.

@@ -6,7 +6,6 @@
 use std::{
     fs,
     path::{Path, PathBuf},
-    pin::pin,
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
@@ -25,12 +24,7 @@ use storage::{
     embedded::{self, Embedded},
 };
 
-use super::{EMBEDDED, MIGRATED, mark_outdated};
-
-/// The pause after etcd has failed to answer.
-const RETRY_INTERVAL: Duration = Duration::from_secs(2);
-/// How long a start waits for etcd before it says so.
-const QUIET_WAIT: Duration = Duration::from_secs(2);
+use super::{EMBEDDED, MIGRATED, mark_outdated, wait_for_verdict};
 
 /// An embedded store beside a server on etcd.
 pub struct LeftBehind<'a> {
@@ -61,22 +55,8 @@ impl<'a> LeftBehind<'a> {
     }
 
     /// Like [`LeftBehind::check`], for a start: it waits for etcd, and marks the embedded store as outdated.
-    pub(crate) async fn settle(&self, etcd: &Backing) -> Result<()> {
-        let mut verdict = pin!(async {
-            loop {
-                match self.check(etcd).await {
-                    Ok(verdict) => return verdict,
-                    Err(error) => tracing::warn!(%error, "cannot read etcd; trying again"),
-                }
-                tokio::time::sleep(RETRY_INTERVAL).await;
-            }
-        });
-        if let Ok(verdict) = tokio::time::timeout(QUIET_WAIT, &mut verdict).await {
-            verdict?;
-        } else {
-            tracing::warn!("waiting for etcd, to check that it has this data directory's cluster");
-            verdict.await?;
-        }
+    pub(super) async fn settle(&self, etcd: &Backing) -> Result<()> {
+        wait_for_verdict(|| self.check(etcd)).await?;
         // A store that another server has open is that server's.
         if !self.is_marked
             && let Ok(_lock) = DataDirLock::acquire(&self.data_dir)
