@@ -107,7 +107,8 @@ impl StaticTokens {
 
 fn read(file: &str, text: &str) -> Result<HashMap<Str, Arc<User>>, TokenFileError> {
     let mut tokens = HashMap::new();
-    let lines: Vec<_> = text.lines().map(|line| if line.trim_start().starts_with('#') { "" } else { line }).collect();
+    let is_skipped = |line: &str| line.trim_start().chars().next().is_none_or(|first| first == '#');
+    let lines: Vec<_> = text.lines().map(|line| if is_skipped(line) { "" } else { line }).collect();
     for (line, fields) in (1..).zip(csv::records(&lines)) {
         let fields = fields.map_err(|error| TokenFileError::Csv { file: file.to_owned(), line, error })?;
         // A spreadsheet may have quoted a comment.
@@ -233,9 +234,11 @@ mod tests {
     }
 
     #[test]
-    fn comments_and_headers_are_no_tokens() {
+    fn comments_blanks_and_headers_are_no_tokens() {
         let count = |line: &str| parse(&format!("{line}\r\nt,ann,1\r\n")).expect(line).tokens.load().len();
         for line in [
+            "   ",
+            "\t \u{a0}",
             "#b,bob,2",
             "  # bob said \"bye",
             "\"#b\",\"bob\",\"2\"",
