@@ -59,14 +59,21 @@ fn parse(text: &str, profile: &str) -> Result<AwsCredential> {
                 bail!("line {number} has no =, or a quote or a bracket that is not closed")
             };
             let found = parsed.iter().flat_map(|(_, pairs)| pairs.iter());
-            pairs.extend(found.map(|(name, value)| (name.to_owned(), value.to_owned())));
+            pairs.extend(found.map(|(name, value)| (number, name.to_owned(), value.to_owned())));
         }
     }
-    let value = |key: &str| {
-        let found = pairs.iter().find(|(name, _)| name.eq_ignore_ascii_case(key));
-        found.map(|(_, value)| value.to_owned()).with_context(|| format!("[{profile}] has no {key}"))
+
+    // AWS's tools disagree on a repeated key: the CLI refuses the file, and the Go SDK takes the last value.
+    let optional = |key: &str| {
+        let mut found = pairs.iter().filter(|(_, name, _)| name.eq_ignore_ascii_case(key));
+        let Some((first, _, value)) = found.next() else { return Ok(None) };
+        if let Some((second, ..)) = found.find(|(.., other)| other != value) {
+            bail!("lines {first} and {second} give [{profile}] different values of {key}; remove one");
+        }
+        Ok((!value.is_empty()).then(|| value.clone()))
     };
-    checked(value("aws_access_key_id")?, value("aws_secret_access_key")?, value("aws_session_token").ok())
+    let required = |key: &str| optional(key)?.with_context(|| format!("[{profile}] has no {key}"));
+    checked(required("aws_access_key_id")?, required("aws_secret_access_key")?, optional("aws_session_token")?)
 }
 
 fn checked(key_id: String, secret_key: String, token: Option<String>) -> Result<AwsCredential> {
@@ -96,11 +103,35 @@ mod tests {
             ("[a] main\nID=\"k\"\nSECRET = 's/+'\nTOKEN=t", "s/+"),
             ("  [a] # work\n  ; old\n\tID = k # new\n  # a note\n  TOKEN = t\n\nSECRET=#s;\n", "#s;"),
             ("[ a ]\nID=x\n[a]\nID=k\nSECRET=\\n\\\nTOKEN=t\n", "\\n\\"),
-            ("[b]\nTOKEN=u\ns3 =\n  x = y\n[a]\nAWS_ACCESS_KEY_ID=k\nSECRET=s\nTOKEN=t\nID=l\n[a]\nID=m\n", "s"),
+            (
+                "[b]\nTOKEN=u\ns3 =\n  x = y\n[a]\nAWS_ACCESS_KEY_ID=k\nSECRET=s\nTOKEN=t\nID=k\nx=1\n[a]\nID=k\nx=2\n",
+                "s",
+            ),
         ] {
             let AwsCredential { key_id, secret_key, token } = parse(&with_names(text), "a").expect(text);
             assert_eq!((&*key_id, &*secret_key, token.as_deref()), ("k", secret, Some("t")), "{text}");
         }
+    }
+
+    #[test]
+    fn key_with_two_values_is_refused() {
+        for line in ["ID=l", "SECRET=other", "TOKEN=", "Aws_Session_Token=u"] {
+            for (between, lines) in [("", " and 5 "), ("[b]\n[a]\n", " and 7 ")] {
+                let text = with_names(&format!("[a]\nID=k\nSECRET=s\nTOKEN=t\n{between}{line}\n"));
+                let error = parse(&text, "a").expect_err(&text).to_string();
+                assert!(error.contains(lines) && !error.contains("other"), "{error}");
+            }
+        }
+    }
+
+    #[test]
+    fn empty_value_is_none() {
+        for empty in ["", " ", "\"\""] {
+            let text = with_names(&format!("[a]\nID=k\nSECRET=s\nTOKEN={empty}\n"));
+            assert_eq!(parse(&text, "a").expect(empty).token, None, "{empty}");
+        }
+        let error = parse(&with_names("[a]\nID=k\nSECRET=\n"), "a").unwrap_err();
+        assert_eq!(error.to_string(), "[a] has no aws_secret_access_key");
     }
 
     #[test]
