@@ -1,5 +1,7 @@
 //! Stores, snapshots and backups that earlier releases wrote, and what their clients and roles may rely on.
 
+mod records;
+
 use std::{
     fs,
     path::{Path, PathBuf},
