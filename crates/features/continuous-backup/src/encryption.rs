@@ -6,17 +6,19 @@ use std::{
     path::Path,
 };
 
-use age::{Decryptor, Encryptor, x25519};
-use anyhow::{Context as _, Result, anyhow, ensure};
+use age::{Decryptor, EncryptError, Encryptor, pq, x25519};
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use apimachinery::codec::text;
 
 /// The bytes that are read of an identity file.
 const MAX_IDENTITY_FILE: u64 = 1 << 20;
 const ADVICE: &str = "pass what `age-keygen -y FILE` prints";
 
-/// At least one public key.
-#[expect(deprecated, reason = "--backup-recipient takes X25519 keys, which every `age-keygen` writes")]
-pub(crate) struct Recipients(Vec<x25519::Recipient>);
+type PublicKey = Box<dyn age::Recipient + Send + Sync>;
+type PrivateKey = Box<dyn age::Identity + Send + Sync>;
+
+/// At least one public key. Either all are post-quantum keys, or none is.
+pub(crate) struct Recipients(Vec<PublicKey>);
 
 impl Recipients {
     /// Reads the recipients of `--backup-url`.
@@ -32,14 +34,23 @@ impl Recipients {
     pub(crate) fn of_flag(flag: &str, keys: &[String]) -> Result<Self> {
         ensure!(!keys.is_empty(), "--{flag} must not be empty");
         let parse = |(place, key): (u32, &String)| {
-            key.parse().map_err(|_| anyhow!("--{flag}: value {place} is not an X25519 public key; {ADVICE}"))
+            public_key(key).with_context(|| {
+                format!("--{flag}: value {place} is not an X25519 or post-quantum public key; {ADVICE}")
+            })
         };
-        (1..).zip(keys).map(parse).collect::<Result<_>>().map(Recipients)
+        let recipients = Recipients((1..).zip(keys).map(parse).collect::<Result<_>>()?);
+        if let Err(EncryptError::IncompatibleRecipients { .. }) = recipients.encryptor() {
+            bail!("--{flag}: an X25519 key would undo the protection of a post-quantum key; pass keys of one kind");
+        }
+        Ok(recipients)
+    }
+
+    fn encryptor(&self) -> Result<Encryptor, EncryptError> {
+        Encryptor::with_recipients(self.0.iter().map(|key| &**key as &dyn age::Recipient))
     }
 
     pub(crate) fn encrypt_to(&self, plain: &mut dyn Read, out: &mut dyn Write) -> Result<()> {
-        let encryptor = Encryptor::with_recipients(self.0.iter().map(|key| key as &dyn age::Recipient))?;
-        let mut writer = encryptor.wrap_output(out)?;
+        let mut writer = self.encryptor()?.wrap_output(out)?;
         io::copy(plain, &mut writer)?;
         Ok(writer.finish()?.flush()?)
     }
@@ -51,7 +62,7 @@ impl Recipients {
 }
 
 /// At least one private key.
-pub(crate) struct Identities(Vec<x25519::Identity>);
+pub(crate) struct Identities(Vec<PrivateKey>);
 
 impl Identities {
     /// Reads files as `age-keygen` writes them.
@@ -65,7 +76,7 @@ impl Identities {
     }
 
     pub(crate) fn decrypt(&self, encrypted: &mut dyn BufRead, out: &mut dyn Write) -> Result<()> {
-        let keys = self.0.iter().map(|key| key as &dyn age::Identity);
+        let keys = self.0.iter().map(|key| &**key as &dyn age::Identity);
         let mut reader = Decryptor::new_buffered(encrypted)?.decrypt(keys).map_err(|error| match error {
             age::DecryptError::NoMatchingKeys => anyhow!("--identity has the key of none of its recipients"),
             error => error.into(),
@@ -75,13 +86,30 @@ impl Identities {
     }
 }
 
-fn read_file(path: &Path, keys: &mut Vec<x25519::Identity>) -> Result<()> {
+fn read_file(path: &Path, keys: &mut Vec<PrivateKey>) -> Result<()> {
     let mut content = Vec::new();
     File::open(path)?.take(MAX_IDENTITY_FILE).read_to_end(&mut content)?;
     for (number, line) in (1..).zip(text::decode(&content).0.lines().map(str::trim)) {
         if !line.is_empty() && !line.starts_with('#') {
-            keys.push(line.parse().map_err(|_| anyhow!("line {number} is not a key of the form AGE-SECRET-KEY-1..."))?);
+            let invalid =
+                || format!("line {number} is not a key of the form AGE-SECRET-KEY-1... or AGE-SECRET-KEY-PQ-1...");
+            keys.push(private_key(line).with_context(invalid)?);
         }
     }
     Ok(())
+}
+
+#[expect(deprecated, reason = "`age-keygen` writes X25519 keys unless it is given -pq")]
+fn public_key(text: &str) -> Option<PublicKey> {
+    if let Ok(key) = text.parse::<pq::Recipient>() {
+        return Some(Box::new(key));
+    }
+    Some(Box::new(text.parse::<x25519::Recipient>().ok()?))
+}
+
+fn private_key(text: &str) -> Option<PrivateKey> {
+    if let Ok(key) = text.parse::<pq::Identity>() {
+        return Some(Box::new(key));
+    }
+    Some(Box::new(text.parse::<x25519::Identity>().ok()?))
 }
