@@ -11,11 +11,10 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, bail, ensure};
-use backup::{Existing, Keys, ReplacedKeys, Restored, ScratchFile, TrustedKeys};
+use backup::{Existing, KeptKey, Keys, LaterBackups, ReplacedKeys, Restored, ScratchFile, TrustedKeys};
 use configuration::record::{Record, command_line, shell_word};
 use flags::{Flag, Parsed, ValueKind};
 use generic_server::logging::escaped;
-use pki::{Revocations, RootKey};
 
 use super::{
     Command,
@@ -47,7 +46,7 @@ pub(super) const COMMAND: Command = Command {
             REVIVE_KEYS,
             ValueKind::Bool,
             "",
-            "With --force: take the backup's keys even if they have been replaced in the data directory since.",
+            "With --force or a URL: take the backup's keys even if they have been replaced since.",
         ),
         Flag::new("verify-only", ValueKind::Bool, "", "Verify and describe FILE without restoring it."),
         Flag::new("identity", ValueKind::StringArray, "", "File with the age private key of a backup. Repeatable."),
@@ -77,7 +76,6 @@ fn run(flags: &Parsed) -> Result<()> {
         "restore is for the embedded store. Restore without --etcd-servers and then run `kube-apiserver migrate`, or \
          use `etcdctl snapshot restore` for a snapshot of etcd"
     );
-    ensure!(flags.bool("force") || !flags.bool(REVIVE_KEYS), "--{REVIVE_KEYS} needs --force");
     let name = file.to_string_lossy();
     if name.contains("://") && !file.exists() {
         #[cfg(feature = "continuous-backup")]
@@ -88,6 +86,7 @@ fn run(flags: &Parsed) -> Result<()> {
     for flag in ["at", "revision", "generation", "list"] {
         ensure!(!flags.is_given(flag), "--{flag} needs a URL, such as s3://BUCKET/PREFIX or file:///PATH");
     }
+    ensure!(flags.bool("force") || !flags.bool(REVIVE_KEYS), "--{REVIVE_KEYS} needs --force or a URL");
     let input = if name == "-" && !file.exists() { Some(copy_of_input()?) } else { None };
     let (file, name) = input.as_ref().map_or((file, name), |copy| (copy.path(), "standard input".into()));
     #[cfg(feature = "continuous-backup")]
@@ -109,15 +108,15 @@ fn copy_of_input() -> Result<ScratchFile> {
 }
 
 /// What is known of the time after a backup.
-#[derive(Clone, Default)]
+#[derive(Default)]
 struct Later {
-    revocations: Revocations,
+    backups: LaterBackups,
     /// The keys that were in use, each with the place where they were found.
-    keys: Vec<(String, TrustedKeys)>,
+    trusted_keys: Vec<(String, TrustedKeys)>,
 }
 
 /// Verifies and restores a file, which messages call by `name`. `later` is what a continuous backup has since.
-fn restore_file(flags: &Parsed, file: &Path, name: &str, data_dir: &Path, later: Option<&Later>) -> Result<()> {
+fn restore_file(flags: &Parsed, file: &Path, name: &str, data_dir: &Path, later: Option<Later>) -> Result<()> {
     let mut progress = progress::phases();
     let verified = backup::verify(file, Some(flags), &mut progress);
     let verified = verified.with_context(|| format!("cannot use {name}"))?;
@@ -130,17 +129,18 @@ fn restore_file(flags: &Parsed, file: &Path, name: &str, data_dir: &Path, later:
         bail!("{name} does not restore the whole cluster: {why}");
     }
     let choice = if flags.bool(REVIVE_KEYS) { ReplacedKeys::Revive } else { ReplacedKeys::StayReplaced };
-    let existing = if flags.bool("force") { Existing::MoveAside(choice) } else { Existing::Refuse };
-    let Later { revocations, keys } = later.cloned().unwrap_or_default();
-    let keys = [installed_keys(data_dir), keys].concat();
+    let existing = if flags.bool("force") { Existing::MoveAside } else { Existing::Refuse };
+    let is_continuous = later.is_some();
+    let Later { backups, trusted_keys } = later.unwrap_or_default();
+    let keys = [installed_keys(data_dir), trusted_keys].concat();
     let mut progress = interrupt::failing(progress)?;
-    let restored = backup::restore(file, &verified, data_dir, existing, &revocations, &mut progress);
+    let restored = backup::restore(file, &verified, data_dir, existing, choice, &backups, &mut progress);
     drop(progress);
     let (Restored { replaced, owner, record, kept_keys }, notes) =
         restored.with_context(|| format!("cannot restore {name}"))?;
     say(&format!("Restored into {}. The files belong to user ID {owner}.", data_dir.display()));
     notes.iter().for_each(|note| say(note));
-    if later.is_none() && notes.is_empty() {
+    if !is_continuous && notes.is_empty() {
         say("If you revoked certificates after this backup, repeat those that `kube-apiserver revoke --list` lacks.");
     }
     say_kept_keys(&kept_keys, flags);
@@ -166,12 +166,13 @@ fn restore_file(flags: &Parsed, file: &Path, name: &str, data_dir: &Path, later:
 }
 
 /// Names the keys that stay, and prints the command that takes the backup's.
-fn say_kept_keys(kept: &[&RootKey], flags: &Parsed) {
+fn say_kept_keys(kept: &[KeptKey], flags: &Parsed) {
     if kept.is_empty() {
         return;
     }
-    for key in kept {
-        say(&format!("Kept {}, because it has replaced the backup's key.", key.private));
+    for KeptKey { key, source } in kept {
+        let source = source.as_ref().map(|name| format!(" of {name}")).unwrap_or_default();
+        say(&format!("Kept {}{source}, because it has replaced the backup's key.", key.private));
     }
     say("Restored objects, such as token Secrets and caBundles, may depend on the old keys; renew them again.");
     let given = flags.arguments().filter(|(flag, _)| !["force", REVIVE_KEYS].contains(flag));
@@ -189,9 +190,9 @@ fn installed_keys(data_dir: &Path) -> Vec<(String, TrustedKeys)> {
 }
 
 /// Warns once of each restored key that is not the one that was in use.
-fn warn_of_replaced_keys(data_dir: &Path, in_use: &[(String, TrustedKeys)], kept: &[&RootKey]) {
+fn warn_of_replaced_keys(data_dir: &Path, in_use: &[(String, TrustedKeys)], kept: &[KeptKey]) {
     let restored = TrustedKeys::in_directory(data_dir);
-    let mut warned = BTreeSet::from_iter(kept.iter().map(|key| key.private));
+    let mut warned = BTreeSet::from_iter(kept.iter().map(|kept| kept.key.private));
     for (place, keys) in in_use {
         for name in restored.differing_from(keys) {
             if warned.insert(name) {
@@ -206,10 +207,11 @@ fn warn_of_replaced_keys(data_dir: &Path, in_use: &[(String, TrustedKeys)], kept
 }
 
 /// Prints the old command line, and one for a copy that runs while the old server does.
-fn say_how_to_start(record: &Record, data_dir: &Path, kept_keys: &[&RootKey]) {
+fn say_how_to_start(record: &Record, data_dir: &Path, kept_keys: &[KeptKey]) {
     say("If the old server is gone for good, start this one with its old flags, after checking any addresses in them:");
     say(&format!("  kube-apiserver {}", command_line(record, data_dir)));
-    if kept_keys.iter().any(|key| key.is_ca() && !key.is_optional()) {
+    // A later backup's CA comes with its certificates.
+    if kept_keys.iter().any(|KeptKey { key, source }| source.is_none() && key.is_ca() && !key.is_optional()) {
         return say(
             "For a drill, restore into an empty directory, since a start must first issue new certificates here.",
         );

@@ -1,5 +1,6 @@
 //! `--backup-url` and `restore URL`, with a directory as the destination.
 
+mod keys;
 mod mistakes;
 mod programs;
 mod repairs;
@@ -14,8 +15,6 @@ use std::{
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use integration_tests::{Server, binary, isolated};
 use serde_json::json;
-
-use crate::replaced_keys::warned_keys;
 
 /// A private key, with its public key in a comment.
 pub(crate) const IDENTITY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/formats/age-identity.txt");
@@ -151,34 +150,6 @@ fn lost_machine_comes_back_and_goes_on_uploading() {
     assert_eq!(remote.restored_maps(&[]), ["first", "second"]);
     assert_eq!(remote.command(&["--list"]).unwrap().matches("Restorable: ").count(), 1);
     assert!(remote.objects("").iter().all(|path| fs::read(path).unwrap().starts_with(b"age-encryption.org/v1\n")));
-}
-
-#[test]
-fn restore_of_an_earlier_time_warns_of_replaced_keys() {
-    let remote = Remote::new();
-    let mut server = remote.start(&[]);
-    upload(&server, "old");
-    let at = remote.at_end();
-    server.terminate();
-    for name in ["ca.key", "ca.crt"] {
-        fs::remove_file(server.data().join("pki").join(name)).unwrap();
-    }
-    server.run();
-    upload(&server, "new");
-    server.terminate();
-
-    let restore = |dir: &Path, flags: &[&str]| {
-        remote.command(&[&[&*format!("--data-dir={}", dir.display())], flags].concat()).unwrap()
-    };
-    let output = restore(&server.dir().join("newest"), &[]);
-    assert!(warned_keys(&output).is_empty(), "{output}");
-    let output = restore(&server.dir().join("empty"), &[&at]);
-    assert_eq!(warned_keys(&output), ["ca.key"], "{output}");
-    assert_has(&output, "what the newest state of generation");
-    assert_has(&restore(&server.data(), &[&at, "--force"]), "Kept pki/ca.key");
-    let output = restore(&server.data(), &[&at, "--force", "--revive-keys"]);
-    assert_eq!(warned_keys(&output), ["ca.key"], "{output}");
-    assert_has(&output, &format!("what {} had", server.data().display()));
 }
 
 #[test]
@@ -369,7 +340,7 @@ fn mistakes_stop_the_start_and_show_no_secret() {
         ("--backup-url=/mnt", "expected s3://BUCKET/PREFIX"),
         ("--backup-url=file://relative/path", "expected s3://BUCKET/PREFIX"),
         ("--backup-url=file:///a?key=HIDDEN", "takes no credentials"),
-        ("--backup-recipient=AGE-SECRET-KEY-1HIDDEN", "value 2 is not an X25519 public key"),
+        ("--backup-recipient=AGE-SECRET-KEY-1HIDDEN", "value 2 is not an X25519 or post-quantum public key"),
         ("--backup-url-interval=0", "between 10ms and 1m"),
         (&inside, "inside --data-dir"),
     ] {

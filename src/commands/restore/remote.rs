@@ -3,8 +3,8 @@
 use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
-use backup::TrustedKeys;
-use continuous_backup::{Fetched, Remote};
+use backup::{LaterKeys, TrustedKeys};
+use continuous_backup::{BranchOrder, Fetched, Remote};
 use flags::Parsed;
 
 use super::{Later, progress, restore_file, say, warning};
@@ -19,8 +19,8 @@ pub(super) fn run(flags: &Parsed, url: &str, data_dir: &Path) -> Result<()> {
         return Ok(());
     }
     let fetched = fetch(flags, &remote).with_context(|| format!("cannot restore {url}"))?;
-    let later = (!flags.bool("verify-only")).then(|| later_states(flags, &remote, &fetched));
-    restore_file(flags, fetched.file(), &fetched.describe(), data_dir, later.as_ref())?;
+    let later = (!flags.bool("verify-only")).then(|| later_states(flags, &remote, &fetched)).transpose()?;
+    restore_file(flags, fetched.file(), &fetched.describe(), data_dir, later)?;
     if !flags.bool("verify-only")
         && let Err(error) = fetched.note_origin(data_dir)
     {
@@ -30,22 +30,45 @@ pub(super) fn run(flags: &Parsed, url: &str, data_dir: &Path) -> Result<()> {
 }
 
 /// Returns the revocations and keys in the newest state of each branch. Damage there must not prevent an earlier restore.
-fn later_states(flags: &Parsed, remote: &Remote, fetched: &Fetched) -> Later {
+fn later_states(flags: &Parsed, remote: &Remote, fetched: &Fetched) -> Result<Later> {
     let mut later = Later::default();
-    let read = |newest: Fetched| Ok((backup::revocations_in(newest.file())?, TrustedKeys::in_backup(newest.file())?));
-    for generation in remote.generations_beyond(fetched) {
+    let branches = remote.branches_beyond(fetched);
+    if branches.is_empty() {
+        return Ok(later);
+    }
+
+    let restored_keys = TrustedKeys::in_backup(fetched.file())?;
+    for branch in branches {
+        let generation = branch.generation();
+        let mut add = |file: &Path, name: String| {
+            let mut keys = LaterKeys::in_backup(file, name.clone())?;
+            later.trusted_keys.push((name, keys.trusted()));
+            if branch.order == BranchOrder::Descends {
+                keys.follow(&restored_keys);
+            }
+            // A key that was still in use after such a branch had ended was revived, or the branch was only a drill.
+            if branch.order != BranchOrder::EndedEarlier {
+                later.backups.keys.push(keys);
+            }
+            later.backups.revocations.merge(&backup::revocations_in(file)?);
+            anyhow::Ok(())
+        };
+
+        let name = format!("the newest state of generation {generation}");
         let newest = remote.fetch(&flags.list("identity"), Some(&generation), None, &mut progress::phases());
-        if let Ok((revocations, keys)) = newest.and_then(read) {
-            later.revocations.merge(&revocations);
-            later.keys.push((format!("the newest state of generation {generation}"), keys));
-        } else {
-            warning(&format!(
-                "the newest state of generation {generation} cannot be read, so its later revocations are not kept; \
-                 repeat those that `kube-apiserver revoke --list` lacks, and any later replacement of a key"
-            ));
+        if newest.and_then(|newest| add(newest.file(), name)).is_ok() {
+            continue;
+        }
+        warning(&format!(
+            "the newest state of generation {generation} cannot be read, so its later revocations are not kept; \
+             repeat those that `kube-apiserver revoke --list` lacks, and any later replacement of a key"
+        ));
+        if let Some(base) = remote.newest_base(&branch, fetched) {
+            // The warning covers a failure here too.
+            let _ = add(base.path(), format!("the last readable base of generation {generation}"));
         }
     }
-    later
+    Ok(later)
 }
 
 /// Fetches the moment that `--generation`, and `--at` or `--revision`, select, and prints its warnings.

@@ -54,9 +54,11 @@ use pki::Pki;
 pub use preflight::KeyReview;
 pub use readable::Resources;
 pub use repair::{OlderBackup, REPAIR_STAGING, Repair};
-pub use replaced_keys::ReplacedKeys;
+pub use replaced_keys::{KeptKey, LaterKeys, ReplacedKeys};
 pub use required_store::require_store;
-pub use restore::{Existing, Restored, moved_aside_keys, refuse_interrupted_restore, restore, restore_store};
+pub use restore::{
+    Existing, LaterBackups, Restored, moved_aside_keys, refuse_interrupted_restore, restore, restore_store,
+};
 pub use revocations::revocations_in;
 pub use scratch::ScratchFile;
 pub use service_ca::{record_service_ca, refuse_lost_service_ca};

@@ -18,7 +18,7 @@ use std::{
 use anyhow::{Context as _, Result, bail, ensure};
 use configuration::record::{CERTIFICATE_FILES, RECORD, Record};
 use jiff::Timestamp;
-use pki::{DataDirLock, Revocations, RootKey};
+use pki::{DataDirLock, Revocations};
 use platform::owner::Owner;
 use storage::{
     Store as _,
@@ -31,7 +31,7 @@ use super::{
     cannot, check_space,
     files::FLAG_FILES,
     parent, references,
-    replaced_keys::{self, ReplacedKeys},
+    replaced_keys::{self, KeptKey, LaterKeys, ReplacedKeys},
     revocations, sync_dir,
 };
 
@@ -46,7 +46,16 @@ pub enum Existing {
     /// Fail, and change nothing.
     Refuse,
     /// Keep it under another name.
-    MoveAside(ReplacedKeys),
+    MoveAside,
+}
+
+/// What a continuous backup knows of the time after the restored moment.
+#[derive(Default)]
+pub struct LaterBackups {
+    /// The revocations of all branches.
+    pub revocations: Revocations,
+    /// The keys of the branches that went on after that moment, the most recently written first.
+    pub keys: Vec<LaterKeys>,
 }
 
 /// The outcome of a restore.
@@ -57,8 +66,8 @@ pub struct Restored {
     pub owner: u32,
     /// The command line of the restored server, unless the file was a bare snapshot or lacks the flags.
     pub record: Option<Record>,
-    /// The keys of the old installation that stay, because they have replaced the backup's.
-    pub kept_keys: Vec<&'static RootKey>,
+    /// The keys that have replaced the backup's, and stay.
+    pub kept_keys: Vec<KeptKey>,
 }
 
 /// Fails if a restore or a repair has left the data directory without a store, where a server would begin an empty cluster.
@@ -95,13 +104,14 @@ pub fn moved_aside_keys(data_dir: &Path) -> Option<PathBuf> {
 
 /// Restores `file`, which has been verified. Changes nothing if it fails. Blocks.
 ///
-/// A backup also gets the `later` revocations. Returns sentences on those kept and those lost.
+/// A backup also gets the `later` revocations and keys. Returns sentences on the revocations kept and those lost.
 pub fn restore(
     file: &Path,
     verified: &Verified,
     data_dir: &Path,
     existing: Existing,
-    later: &Revocations,
+    keys: ReplacedKeys,
+    later: &LaterBackups,
     observe: Observer<'_>,
 ) -> Result<(Restored, Vec<String>)> {
     let data_dir = &std::path::absolute(data_dir).context("--data-dir")?;
@@ -118,7 +128,6 @@ pub fn restore(
     if existing == Existing::Refuse && !is_interrupted(data_dir) {
         refuse_used(data_dir, if is_disk_empty { &["lost+found", STORE] } else { &["lost+found"] })?;
     }
-    let keys = if let Existing::MoveAside(keys) = existing { keys } else { ReplacedKeys::StayReplaced };
     let mut job =
         Job { file, verified, data_dir, disk, later, keys, notes: Vec::new(), moved: Vec::new(), asides: Vec::new() };
     let (staging, was_interrupted) = (data_dir.join(STAGING), is_interrupted(data_dir));
@@ -162,7 +171,7 @@ struct Job<'a> {
     data_dir: &'a Path,
     /// The store's directory, if it is on a disk of its own.
     disk: Option<&'a Path>,
-    later: &'a Revocations,
+    later: &'a LaterBackups,
     keys: ReplacedKeys,
     /// What became of revocations.
     notes: Vec<String>,
@@ -203,8 +212,9 @@ impl Job<'_> {
         let mut kept_keys = Vec::new();
         // A bare snapshot leaves `pki/` in place.
         if self.verified.manifest.is_some() {
-            self.notes = revocations::carry_over(self.data_dir, &new, self.later)?;
-            kept_keys = replaced_keys::carry_over(aside.as_deref().unwrap_or(self.data_dir), &new, self.keys)?;
+            self.notes = revocations::carry_over(self.data_dir, &new, &self.later.revocations)?;
+            let old = aside.as_deref().unwrap_or(self.data_dir);
+            kept_keys = replaced_keys::carry_over(old, &self.later.keys, &new, self.keys)?;
         }
         if let Some(record) = &record {
             // The store keeps a copy, wherever it is.

@@ -30,7 +30,7 @@ impl TrustedKeys {
         Ok(Self::of(&archive::read(File::open(path)?, &mut |_, _| Ok(()))?.files))
     }
 
-    fn of(contents: &BTreeMap<String, Vec<u8>>) -> Self {
+    pub(super) fn of(contents: &BTreeMap<String, Vec<u8>>) -> Self {
         let content = |name: &str| contents.get(name).map_or(&[][..], Vec::as_slice);
         let is_deleted = |key: &RootKey| !contents.contains_key(key.private) && !contents.contains_key(key.public);
         let mut fingerprints = BTreeMap::new();
@@ -43,6 +43,11 @@ impl TrustedKeys {
             }
         }
         TrustedKeys { fingerprints }
+    }
+
+    /// Returns the fingerprints that one key's files make trusted.
+    pub(super) fn of_key(&self, key: &RootKey) -> BTreeSet<String> {
+        self.fingerprints.get(key.private).cloned().unwrap_or_default()
     }
 
     /// Returns the paths of its keys that the other side has replaced or deleted. A renewed CA has the same key.

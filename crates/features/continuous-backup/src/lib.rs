@@ -26,5 +26,5 @@ pub use comparison::Finding;
 pub use file::{decrypt, decrypt_named, encryptor, is_encrypted};
 pub use names::FORMAT;
 pub use prune::{Outdated, prune};
-pub use restore::{Fetched, Remote};
+pub use restore::{BranchOrder, Fetched, OtherBranch, Remote};
 pub use upload::Backup;

@@ -1,6 +1,10 @@
 //! Files in `pki/` that remember earlier root keys. They outlive the store, and are a part of every backup.
 
-use std::{collections::BTreeSet, fs, path::Path};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs,
+    path::Path,
+};
 
 use super::store::{PkiError, write_if_changed};
 
@@ -16,8 +20,12 @@ impl KeyList {
 
     /// Reads the list. Returns `None` if it is missing or cannot be read.
     pub fn load(self, data_dir: &Path) -> Option<BTreeSet<String>> {
-        let content = fs::read(data_dir.join(self.0)).ok()?;
-        Some(String::from_utf8_lossy(&content).lines().map(str::to_owned).collect())
+        fs::read(data_dir.join(self.0)).ok().map(|content| decode(&content))
+    }
+
+    /// Reads the list from a backup's files, which are given by their paths in the data directory.
+    pub fn among(self, files: &BTreeMap<String, Vec<u8>>) -> BTreeSet<String> {
+        files.get(self.0).map(|content| decode(content)).unwrap_or_default()
     }
 
     /// Writes the list durably, unless it is unchanged. An empty one creates no file.
@@ -31,4 +39,8 @@ impl KeyList {
         }
         write_if_changed(&path, keys.iter().flat_map(|key| [key.as_str(), "\n"]).collect::<String>().as_bytes())
     }
+}
+
+fn decode(content: &[u8]) -> BTreeSet<String> {
+    String::from_utf8_lossy(content).lines().map(str::to_owned).collect()
 }

@@ -35,6 +35,15 @@ impl RootKey {
         ensure(&folder, Pass::now(Phase::Start)).map(drop)
     }
 
+    /// Returns the names in `pki`, without `.crt` or `.key`, of the certificates that a start may issue under the key.
+    pub fn issued_names(&self) -> &'static [&'static str] {
+        match self.role {
+            Role::Cluster => &["apiserver", "loopback", "admin", KUBELET_CLIENT],
+            Role::FrontProxies => &[FRONT_PROXY_CLIENT],
+            Role::Tokens | Role::Services => &[],
+        }
+    }
+
     /// Returns the certificates that every start with these options keeps issued under the key.
     pub fn issued_files(&self, options: &Options) -> Vec<CertificateFiles> {
         let own = folder(options);

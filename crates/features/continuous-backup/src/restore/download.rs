@@ -171,7 +171,7 @@ impl Download<'_> {
         Ok((file, moment))
     }
 
-    fn base(&self, object: &Object) -> Result<ScratchFile> {
+    pub(super) fn base(&self, object: &Object) -> Result<ScratchFile> {
         let (plain, mut encrypted) = (ScratchFile::new()?, tempfile::tempfile()?);
         get(self.destination, object, &mut encrypted)?;
         encrypted.rewind()?;

@@ -2,6 +2,7 @@
 
 pub(crate) mod choice;
 mod download;
+mod later;
 pub(crate) mod listing;
 mod older;
 
@@ -11,6 +12,7 @@ use anyhow::{Context as _, Error, Result, anyhow};
 use backup::ScratchFile;
 use platform::owner::Owner;
 
+pub use self::later::{BranchOrder, OtherBranch};
 use self::{
     choice::{Choice, Target},
     download::{Damage, Download},
@@ -71,13 +73,6 @@ impl Remote {
     pub(crate) fn generation_of(&self, data_dir: &Path) -> Option<String> {
         let parent = Position::load(data_dir, &self.url).ok()??.parent?;
         self.catalog.lineage(parent.generation).find(|(_, it)| it.end().is_some()).map(|(id, _)| id.to_string())
-    }
-
-    /// Returns the newest generation of each branch that has writes which `fetched` lacks.
-    pub fn generations_beyond(&self, fetched: &Fetched) -> Vec<String> {
-        let Parent { generation, moment } = fetched.parent;
-        let is_fetched = |id: &GenerationId| *id == generation && self.catalog.generations[id].end() == Some(moment);
-        self.catalog.heads().into_iter().filter(|id| !is_fetched(id)).map(|id| id.to_string()).collect()
     }
 
     /// Describes the generations, their sizes, and the times that can be restored.
