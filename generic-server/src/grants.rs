@@ -12,17 +12,21 @@ use std::{
     time::Duration,
 };
 
-use apimachinery::request::RequestInfo;
+use apimachinery::{meta::status::Status, request::RequestInfo};
 use async_trait::async_trait;
 use auth::User;
 use authn::TokenBasis;
 use bytes::Bytes;
 use http_body::{Frame, SizeHint};
+use parking_lot::Mutex;
 use supervisor::WeakMap;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, Sleep, sleep_until};
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
-use crate::body::{Body, BodyError};
+use crate::{
+    body::{Body, BodyError},
+    request::Request,
+};
 
 /// The time between two checks of what a token stands on.
 const TOKEN_INTERVAL: Duration = Duration::from_secs(2);
@@ -33,7 +37,7 @@ pub trait CertificateTracker: Send + Sync {
     /// Admits a connection's certificate, given as DER, until the grant is withdrawn.
     async fn admit(&self, certificate: &[u8]) -> Result<Grant, NotAdmitted>;
 
-    /// Returns whether a user's `credential-id` names a certificate that is known to be revoked.
+    /// Returns whether a user's `credential-id` names a certificate that is revoked, or may be.
     async fn has_revoked_certificate(&self, user: &User) -> bool;
 }
 
@@ -51,13 +55,13 @@ pub enum NotAdmitted {
     Unknown,
 }
 
-/// Follows the permissions that open watches depend on.
+/// Follows the permissions that open streams depend on.
 pub trait PermissionTracker: Send + Sync {
     /// Returns a number that changes with the policy.
     fn version(&self) -> u64;
 
     /// Follows a permission that was allowed at `version` or later. Returns `None` if nothing can withdraw it.
-    fn track(self: Arc<Self>, user: &User, info: &RequestInfo, version: u64) -> Option<Grant>;
+    fn track(self: Arc<Self>, user: &User, info: &RequestInfo, version: u64) -> Option<Arc<Grant>>;
 }
 
 /// The trackers of a server chain.
@@ -65,13 +69,13 @@ pub trait PermissionTracker: Send + Sync {
 pub struct Trackers {
     /// Without it, a certificate is accepted until it expires.
     pub certificates: Option<Arc<dyn CertificateTracker>>,
-    /// Without it, a watch is authorized only when it opens.
+    /// Without it, a stream is authorized only when it opens.
     pub permissions: Option<Arc<dyn PermissionTracker>>,
-    /// Follows the tokens of open watches.
+    /// Follows the tokens of open streams.
     pub tokens: TokenTracker,
 }
 
-/// Ends the watches of tokens whose basis is gone. It polls, because a deletion can also take effect as time passes.
+/// Ends the streams of tokens whose basis is gone. It polls, because a deletion can also take effect as time passes.
 pub struct TokenTracker {
     /// By the address of their basis, which each grant keeps in use.
     grants: WeakMap<usize, Grant>,
@@ -86,7 +90,7 @@ impl Default for TokenTracker {
 }
 
 impl TokenTracker {
-    /// Returns the grant that all watches with this basis share.
+    /// Returns the grant that all streams with this basis share.
     pub(crate) fn track(&self, basis: &Arc<dyn TokenBasis>) -> Arc<Grant> {
         let mut is_new = false;
         let grant = self.grants.get_or_insert_with(Arc::as_ptr(basis).addr(), || {
@@ -102,14 +106,14 @@ impl TokenTracker {
     }
 }
 
-/// Checks a basis until it is gone, or its watches have closed.
+/// Checks a basis until it is gone, or its streams have closed.
 async fn follow_token(basis: Arc<dyn TokenBasis>, grant: Weak<Grant>, epoch: Instant) {
     loop {
         let periods = epoch.elapsed().as_secs() / TOKEN_INTERVAL.as_secs() + 1;
         sleep_until(epoch + Duration::from_secs(periods * TOKEN_INTERVAL.as_secs())).await;
         let Some(withdrawal) = grant.upgrade().map(|grant| grant.withdrawal.clone()) else { return };
         if basis.is_gone().await {
-            tracing::debug!(?basis, "ending the watches of a withdrawn token");
+            tracing::debug!(?basis, "ending the streams of a withdrawn token");
             return withdrawal.withdraw();
         }
     }
@@ -145,7 +149,7 @@ impl Grant {
     }
 
     /// Returns whether it has been withdrawn.
-    pub(crate) fn is_withdrawn(&self) -> bool {
+    pub fn is_withdrawn(&self) -> bool {
         self.withdrawal.is_done.load(Ordering::SeqCst)
     }
 }
@@ -154,27 +158,76 @@ impl Grant {
 #[derive(Clone, Default)]
 pub(crate) struct Grants {
     pub(crate) certificate: Option<Arc<Grant>>,
-    /// The token of a watch.
+    /// The token of a stream.
     pub(crate) token: Option<Arc<Grant>>,
     pub(crate) permissions: Vec<Arc<Grant>>,
     /// The room for its body.
     pub(crate) upload: Option<Arc<Grant>>,
+    /// When a watch ends because its credential has expired.
+    pub(crate) expiry: Option<Instant>,
+}
+
+/// The grants of a stream, to which its handler adds by asking the request's authorizer. It is a request extension.
+#[derive(Clone, Default)]
+pub(crate) struct StreamGrants(pub(crate) Arc<Mutex<Grants>>);
+
+impl StreamGrants {
+    /// Returns the grants that a request has so far. Only a stream has any.
+    pub(crate) fn of(request: &Request) -> Grants {
+        request.extensions.get::<Self>().map(|grants| grants.0.lock().clone()).unwrap_or_default()
+    }
 }
 
 impl Grants {
+    fn access(&self) -> impl Iterator<Item = &Arc<Grant>> {
+        self.certificate.iter().chain(&self.token).chain(&self.permissions)
+    }
+
     fn all(&self) -> impl Iterator<Item = &Arc<Grant>> {
-        self.certificate.iter().chain(&self.token).chain(&self.permissions).chain(&self.upload)
+        self.access().chain(&self.upload)
     }
 
     fn cutoff(self) -> Cutoff {
         let wait = |grant: &Arc<Grant>| Box::pin(grant.withdrawal.token.clone().cancelled_owned());
-        Cutoff { waits: self.all().map(wait).collect(), grants: self, waker: None }
+        let timer = self.expiry.map(|expiry| Box::pin(sleep_until(expiry)));
+        Cutoff { waits: self.all().map(wait).collect(), timer, grants: self, waker: None }
+    }
+
+    /// Returns them without the room for the body, whose loss has an error of its own.
+    pub(crate) fn without_upload(self) -> Self {
+        Grants { upload: None, ..self }
+    }
+
+    /// Returns the error for a request that has lost its access before it was answered.
+    pub(crate) fn refusal(&self) -> Status {
+        if self.permissions.iter().any(|grant| grant.is_withdrawn()) {
+            Status::new(403, "Forbidden", "the permission for this request was withdrawn while it ran")
+        } else {
+            Status::unauthorized("Unauthorized")
+        }
     }
 
     /// Waits until one of them is withdrawn.
     pub(crate) async fn withdrawn(self) {
         let mut cutoff = self.cutoff();
         poll_fn(|cx| if cutoff.is_due(cx) { Poll::Ready(()) } else { Poll::Pending }).await;
+    }
+
+    /// Runs a stream's handler until its access is withdrawn. It allocates only if the handler has to wait.
+    pub(crate) async fn unless_withdrawn<F: Future + Unpin>(&self, mut handler: F) -> Option<F::Output> {
+        if self.access().any(|grant| grant.is_withdrawn()) {
+            return None;
+        }
+
+        let mut cutoff = None;
+        poll_fn(|cx| {
+            if let Poll::Ready(output) = Pin::new(&mut handler).poll(cx) {
+                return Poll::Ready(Some(output));
+            }
+            let cutoff = cutoff.get_or_insert_with(|| Box::new(self.clone().without_upload().cutoff()));
+            if cutoff.is_due(cx) { Poll::Ready(None) } else { Poll::Pending }
+        })
+        .await
     }
 
     /// Runs a handler until the certificate is revoked. Unlike [`Self::withdrawn`], it does not allocate.
@@ -187,7 +240,7 @@ impl Grants {
 
     /// Ends a long-running body when one of them is withdrawn.
     pub(crate) fn limit(self, body: Body, ending: Ending) -> Body {
-        if self.all().next().is_none() || body.is_in_memory() {
+        if (self.all().next().is_none() && self.expiry.is_none()) || body.is_in_memory() {
             return body;
         }
         Body::wrap(Limited { body, cutoff: self.cutoff(), ending })
@@ -207,6 +260,7 @@ pub(crate) enum Ending {
 struct Cutoff {
     grants: Grants,
     waits: Vec<Pin<Box<WaitForCancellationFutureOwned>>>,
+    timer: Option<Pin<Box<Sleep>>>,
     /// The waker that `waits` have.
     waker: Option<Waker>,
 }
@@ -218,6 +272,7 @@ impl Cutoff {
             self.waker = Some(cx.waker().clone());
         }
         self.grants.all().any(|grant| grant.is_withdrawn())
+            || self.timer.as_mut().is_some_and(|timer| timer.as_mut().poll(cx).is_ready())
     }
 }
 

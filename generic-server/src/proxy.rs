@@ -13,6 +13,7 @@ use upgrade::{Answer, switch};
 
 use crate::{
     body::Body,
+    grants::{Ending, StreamGrants},
     relaying,
     request::Request,
     response::{NO_CACHE, Response},
@@ -152,7 +153,11 @@ async fn relay(
         headers.insert(header::TRANSFER_ENCODING, HeaderValue::from_static("chunked"));
     }
     let upgrade = headers.contains_key(header::UPGRADE);
-    let body = request.body.take().map_or_else(Body::empty, Body::wrap);
+    let mut body = request.body.take().map_or_else(Body::empty, Body::wrap);
+    // The response is cut off only while its client reads it, so the upload needs a cutoff of its own.
+    if !http_body::Body::is_end_stream(&body) {
+        body = StreamGrants::of(request).without_upload().limit(body, Ending::Abort);
+    }
     relaying::set(true);
     let response = send(client, balancer, request.method.clone(), target, headers, body).await;
     // An HTTP/1.1 body arrives one chunk at a time. In the connection's task, each would be a write of its own.

@@ -118,10 +118,13 @@ fn run(flags: &Parsed) -> Result<()> {
     Ok(())
 }
 
-/// Keeps an earlier revocation of the user from covering a new certificate, which is backdated.
+/// Keeps an earlier revocation of the user from covering a new certificate, which is backdated, and from denying its
+/// access reviews.
 fn exempt(flags: &Parsed, certificate: &ClientCertificate) -> Result<()> {
     let mut copies = Copies::load(flags)?;
-    if !copies.list.exempt(certificate) {
+    let is_exempted = copies.list.exempt(certificate);
+    let is_identified = copies.list.identify(certificate);
+    if !is_exempted && !is_identified {
         return copies.complete().map(drop);
     }
     copies.save()?;

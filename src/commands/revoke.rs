@@ -156,11 +156,11 @@ fn plan(flags: &Parsed) -> Result<Plan> {
         targets.push(format!("the certificate {} of {:?}", certificate.id, certificate.user));
     }
     targets.extend(revoke_users(flags, &mut copies, &known, &mut warnings)?);
-    for certificate in known.iter().chain(&single).chain(&generated(&copies.data_dir)) {
+    let mut revived = certificates(flags, "except")?;
+    for certificate in known.iter().chain(&single).chain(&revived).chain(&generated(&copies.data_dir)) {
         copies.list.identify(certificate);
     }
     warnings.extend(origins::warnings(flags, &copies.data_dir)?);
-    let mut revived = certificates(flags, "except")?;
     revived.retain(|certificate| before.covers(certificate));
 
     let revoked_admin = admin.filter(|admin| copies.list.covers(admin));

@@ -42,6 +42,7 @@ use tokio::{
 use crate::{
     body::{Body, BodyError},
     endpoint::Endpoint,
+    grants::StreamGrants,
     request::Request,
     response::{self, Response},
     table::{Lookup, ResourceTable, confirm, loaded},
@@ -118,11 +119,13 @@ impl Snapshots {
     /// Writes the request's body into a file, which lasts as long as its directory.
     ///
     /// # Errors
-    /// The body does not arrive, or the disk fails.
+    /// The body does not arrive, the user loses access meanwhile, or the disk fails.
     pub async fn receive(&self, request: &mut Request) -> Result<(TempDir, PathBuf), Status> {
         let folder = tempfile::Builder::new().prefix(PREFIX).tempdir_in(&self.dir).map_err(Status::internal_error)?;
         let path = folder.path().join("store");
-        receive(request, &path).await.map(|()| (folder, path))
+        let grants = StreamGrants::of(request);
+        let received = grants.unless_withdrawn(Box::pin(receive(request, &path))).await;
+        received.unwrap_or_else(|| Err(grants.refusal())).map(|()| (folder, path))
     }
 
     /// See [`RestoreGuard::check`].

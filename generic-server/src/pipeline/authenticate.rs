@@ -20,6 +20,7 @@ use super::{
     authentication_metrics::{Attempt, AuthenticationMetrics},
     deadline,
     internal::Known,
+    tracked,
 };
 use crate::{
     grants::{CertificateTracker, Grant, NotAdmitted},
@@ -87,6 +88,10 @@ enum Objection {
     WebSocket(#[from] WebSocketTokenError),
 }
 
+/// A request extension with the time at which the credential of a watch expires, in Unix seconds.
+#[derive(Clone)]
+struct CredentialExpiry(i64);
+
 /// Asks the chain's tracker about a verified certificate, once for each connection.
 struct RevocationCheck<'a> {
     tracker: Option<&'a dyn CertificateTracker>,
@@ -128,6 +133,11 @@ pub(super) async fn step(
     reply.token_notes = request.extensions.remove();
     if let Some(basis) = request.extensions.remove::<Arc<dyn TokenBasis>>() {
         reply.grants.token = Some(pipeline.front.trackers.tokens.track(&basis));
+    }
+    if let Some(CredentialExpiry(expires)) = request.extensions.remove() {
+        let remaining = expires.saturating_sub(Timestamp::now().seconds());
+        let lifetime = tracked::watch_lifetime(remaining, pipeline.min_watch_timeout);
+        reply.grants.expiry = tokio::time::Instant::now().checked_add(lifetime);
     }
     if request.info.group == "authorization.k8s.io"
         && let Some(tracker) = &pipeline.front.trackers.certificates
@@ -226,6 +236,7 @@ impl Authentication {
             match proxy.authenticate(chain, &mut request.headers) {
                 Ok(Some(user)) => {
                     check.run(peer, &request.info.path).await?;
+                    limit_watch(request, &proxy.authorities, peer);
                     return Ok(Some(Arc::new(user)));
                 }
                 Ok(None) => {}
@@ -237,6 +248,7 @@ impl Authentication {
                 Ok(Some(user)) => match check.run(peer, &request.info.path).await {
                     Ok(()) => {
                         note_expiration(request, peer);
+                        limit_watch(request, authorities, peer);
                         return Ok(Some(user));
                     }
                     // A token must not decide who this is while the certificate may be good.
@@ -266,8 +278,8 @@ impl Authentication {
     }
 }
 
-/// Returns the owner of the request's token, and records the token's notes for the audit log and the client, and
-/// its basis for a watch.
+/// Returns the owner of the request's token, and records the token's notes for the audit log and the client, its
+/// basis for a stream, and its expiry for a watch.
 fn noted(request: &mut Request, owner: TokenOwner) -> Arc<User> {
     if let Some(notes) = owner.notes {
         for (key, value) in &notes.annotations {
@@ -275,12 +287,26 @@ fn noted(request: &mut Request, owner: TokenOwner) -> Arc<User> {
         }
         request.extensions.insert(notes);
     }
-    if request.info.verb == Verb::Watch
-        && let Some(basis) = owner.basis
+    if let Some(basis) = owner.basis
+        && tracked::is_stream(request)
     {
         request.extensions.insert(basis);
     }
+    if request.info.verb == Verb::Watch
+        && let Some(expires) = owner.expires
+    {
+        request.extensions.insert(CredentialExpiry(expires));
+    }
     owner.user
+}
+
+/// Records when the certificate that authenticated a watch expires.
+fn limit_watch(request: &mut Request, authorities: &ClientCertificates, peer: &PeerInfo) {
+    if request.info.verb == Verb::Watch {
+        // A certificate that is no longer trusted has expired, or lost its CA, within this request.
+        let expires = authorities.expiry_of(&peer.certificates, &peer.memo).unwrap_or_default();
+        request.extensions.insert(CredentialExpiry(expires));
+    }
 }
 
 /// Records a rejected token's annotations in the audit log.

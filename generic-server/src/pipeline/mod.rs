@@ -35,7 +35,7 @@ pub use authenticate::{Anonymous, Authentication};
 pub use authentication_metrics::AuthenticationMetrics;
 pub use concurrency::Concurrency;
 pub use cors::{Cors, OriginError};
-use hyper::{body::Incoming, upgrade::OnUpgrade};
+use hyper::body::Incoming;
 pub use impersonate::Impersonation;
 use tokio_util::sync::CancellationToken;
 use traces::Tracer;
@@ -77,6 +77,8 @@ pub struct Pipeline {
     pub cors: Option<Cors>,
     /// The timeout for requests other than watches and streams.
     pub request_timeout: Duration,
+    /// `--min-request-timeout`. A watch outlives its expired credential by less than twice this.
+    pub min_watch_timeout: Duration,
     /// Whether large responses are compressed for clients that accept gzip.
     pub compress: bool,
     /// Whether CBOR bodies are supported.
@@ -116,9 +118,9 @@ impl Pipeline {
         cors::step(self, &request)?;
         Upload::of(&request).during(pin!(authenticate::step(self, &mut request, recorder, reply))).await?;
         Upload::of(&request).during(pin!(audit::step(&request, recorder))).await?;
-        let tracked = TrackedAuthorizer::of(self, &request);
+        let tracked = TrackedAuthorizer::of(self, &request, &reply.grants);
         let authorizer: &dyn Authorizer = match &tracked {
-            Some(tracked) => tracked,
+            Some(tracked) => &**tracked,
             None => &*self.authorizer,
         };
         Upload::of(&request).during(pin!(impersonate::step(self, authorizer, &mut request, recorder))).await?;
@@ -136,18 +138,27 @@ impl Pipeline {
             upload.during(seat.as_mut()).await?;
         }
         reply.grants.upload = upload::step(&mut request)?;
-        reply.grants.permissions = tracked.map(TrackedAuthorizer::into_grants).unwrap_or_default();
-        if request.extensions.get::<OnUpgrade>().is_some() {
-            request.extensions.insert(reply.grants.clone());
+        if let Some(tracked) = &tracked {
+            tracked.attach(&mut request, &mut reply.grants);
         }
+        // A restore may take away its own user's access, and must finish all the same. Only its upload is cut off.
+        let is_interruptible = tracked.is_some() && (request.info.is_resource || request.method == http::Method::GET);
         let deadline = request.deadline;
         let last_wait = concurrency::last_wait(&request);
         let mut routed = |request: &Request, handler| recorder.routed(request, handler);
         let handler = pin!(self.front.dispatch(request, &mut routed));
         let handler = pin!(upload::enforce(reply.grants.upload.clone(), handler));
         let handler = pin!(concurrency::free_during(last_wait, &mut reply.admitted, handler));
-        let served = reply.grants.unless_revoked(pin!(deadline::enforce(deadline, handler))).await;
-        served.unwrap_or_else(|| Err(Status::unauthorized("Unauthorized"))).map_err(Stop::Status)
+        let handler = pin!(deadline::enforce(deadline, handler));
+        let served = if is_interruptible {
+            reply.grants.unless_withdrawn(handler).await
+        } else {
+            reply.grants.unless_revoked(handler).await
+        };
+        if let Some(tracked) = tracked {
+            reply.grants = tracked.grants();
+        }
+        served.unwrap_or_else(|| Err(reply.grants.refusal())).map_err(Stop::Status)
     }
 
     /// Handles one request.

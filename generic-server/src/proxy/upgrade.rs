@@ -10,7 +10,7 @@ use outbound::HttpsClient;
 use super::{ForwardError, send};
 use crate::{
     body::Body,
-    grants::Grants,
+    grants::StreamGrants,
     recorded::{OfTunnel, Tunnel},
     request::Request,
     response::Response,
@@ -80,7 +80,7 @@ type Work = Box<dyn FnOnce(Switched) -> BoxFuture<'static, ()> + Send>;
 fn switch_boxed(request: &mut Request, headers: HeaderMap, work: Work) -> Result<Response, Status> {
     let client = request.extensions.remove::<OnUpgrade>();
     let client = client.ok_or_else(|| Status::bad_request("Upgrade request required"))?;
-    let grants = request.extensions.remove::<Grants>().unwrap_or_default();
+    let grants = StreamGrants::of(request);
     let tunnel = Tunnel::default();
     let held = tunnel.clone();
     tokio::spawn(async move {

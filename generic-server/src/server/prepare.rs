@@ -290,6 +290,7 @@ impl Started {
             ready: requests.refused_until_ready.then(|| self.ready.clone()),
             cors: front.cors,
             request_timeout: requests.timeout(),
+            min_watch_timeout: self.settings.min_watch_timeout,
             compress: features.enabled(FeatureGate::APIResponseCompression),
             serves_cbor: features.enabled(FeatureGate::CBORServingAndStorage),
             parts_with_strangers: features.enabled(FeatureGate::UnauthenticatedHTTP2DOSMitigation),

@@ -1,4 +1,4 @@
-//! `revoke`, and the end of watches that RBAC no longer allows.
+//! `revoke`, and the end of streams that have lost their access.
 
 mod certificates;
 mod colleague;
@@ -6,6 +6,7 @@ mod copies;
 mod lockouts;
 mod namespaces;
 mod reviews;
+mod streams;
 mod watches;
 
 use std::{fs, path::Path};

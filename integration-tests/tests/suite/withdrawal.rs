@@ -21,7 +21,7 @@ const SLACK: Duration = Duration::from_secs(15);
 /// The first cell of a row in the reference, its seconds, the status afterward, and what gives the access.
 type Row = (&'static str, u64, u16, fn(&Cluster) -> Access<'_>);
 
-/// The rows whose watches the reference promises to end.
+/// The rows whose watches the reference promises to end within seconds.
 fn ends_watches(what: &str) -> bool {
     let row = REFERENCE.lines().find(|line| line.starts_with(&format!("| {what} |"))).expect("a row");
     row.rsplit('|').nth(1).is_some_and(|cell| cell.starts_with(" End"))

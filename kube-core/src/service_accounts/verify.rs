@@ -62,6 +62,7 @@ impl TokenAuthenticator for Verifier {
                 audiences,
                 notes: notes.if_any(),
                 basis: Some(bound),
+                expires: Some(verified.validity.expires).filter(|expires| *expires != i64::MAX),
             })),
             Err(why) => Err(why.noted(notes)),
         }

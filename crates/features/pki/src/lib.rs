@@ -86,6 +86,12 @@ pub struct Pki {
 }
 
 impl Pki {
+    /// Returns the files of the client certificates that the server presents, and that of its administrator.
+    pub fn client_certificates(&self) -> Vec<PathBuf> {
+        let all = [&self.kubelet_client, &self.proxy_client].into_iter().chain(&self.admin);
+        all.map(|files| files.certificate.clone()).filter(|path| !is_unset(path)).collect()
+    }
+
     /// Loads or generates all certificates and keys. Calling it again renews those about to expire, at the same paths.
     ///
     /// # Errors

@@ -3,12 +3,15 @@
 //! Copies of the list are merged, and never replace one another. The order of merges does not matter, so an old copy
 //! from a backup or a replica undoes nothing.
 
+mod good;
+
 use std::{
     cmp::Ordering,
     collections::{BTreeMap, BTreeSet},
     path::Path,
 };
 
+use good::GoodFingerprints;
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -30,6 +33,8 @@ pub struct Revocations {
     users: BTreeMap<String, UserRevocations>,
     /// The certificates that some server or command has found to be covered. An entry revokes nothing by itself.
     fingerprints: BTreeMap<String, Identified>,
+    /// The unrevoked certificates of those users, as far as they are known.
+    good: GoodFingerprints,
 }
 
 /// What decides whether the certificate with a fingerprint is revoked.
@@ -60,6 +65,22 @@ struct Document {
     /// Earlier releases skip this, so it has a checksum of its own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     fingerprints: Option<(String, BTreeMap<String, Identified>)>,
+    /// The same holds for this.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    good: Option<(String, GoodFingerprints)>,
+}
+
+impl UserRevocations {
+    fn covers(&self, id: &str, not_before: i64) -> bool {
+        self.certificates.contains(id) || self.cutoff_for(id, not_before).is_some()
+    }
+
+    fn cutoff_for(&self, id: &str, not_before: i64) -> Option<i64> {
+        if self.except.contains(id) || self.certificates.contains(id) {
+            return None;
+        }
+        self.until.filter(|until| not_before <= *until)
+    }
 }
 
 fn checksum(part: &impl Serialize) -> String {
@@ -84,9 +105,7 @@ impl Revocations {
 
     /// Returns whether a certificate is revoked.
     pub fn covers(&self, certificate: &ClientCertificate) -> bool {
-        let is_named =
-            self.users.get(&certificate.user).is_some_and(|user| user.certificates.contains(&certificate.id));
-        is_named || self.cutoff_for(certificate).is_some()
+        self.users.get(&certificate.user).is_some_and(|user| user.covers(&certificate.id, certificate.not_before))
     }
 
     /// Returns whether the certificate with this fingerprint is known to be revoked.
@@ -98,13 +117,22 @@ impl Revocations {
         })
     }
 
-    /// Keeps the fingerprint of a certificate, if that is revoked. Returns whether that has changed the list.
+    /// Returns whether a user who has a revocation is known to have an unrevoked certificate with this fingerprint.
+    pub fn has_good_fingerprint(&self, user: &str, fingerprint: &str) -> bool {
+        self.good.contains(user, fingerprint)
+    }
+
+    /// Keeps the fingerprint of a certificate, as revoked or as good, if its user has a revocation. Returns whether that
+    /// has changed the list.
     pub fn identify(&mut self, certificate: &ClientCertificate) -> bool {
         let ClientCertificate { id, fingerprint: Some(fingerprint), user, not_before, not_after, .. } = certificate
         else {
             return false;
         };
-        if !self.covers(certificate) || user.len() > MAX_NAME {
+        if !self.covers(certificate) {
+            return self.good.add(certificate, &self.users);
+        }
+        if user.len() > MAX_NAME {
             return false;
         }
         let known = Identified { not_after: *not_after, not_before: *not_before, user: user.clone(), id: id.clone() };
@@ -128,16 +156,13 @@ impl Revocations {
 
     /// Returns the time at which a certificate's user was revoked, if that is the only reason to refuse it.
     pub fn cutoff_for(&self, certificate: &ClientCertificate) -> Option<i64> {
-        let user = self.users.get(&certificate.user)?;
-        if user.except.contains(&certificate.id) || user.certificates.contains(&certificate.id) {
-            return None;
-        }
-        user.until.filter(|until| certificate.not_before <= *until)
+        self.users.get(&certificate.user)?.cutoff_for(&certificate.id, certificate.not_before)
     }
 
     /// Revokes one certificate.
     pub fn revoke(&mut self, certificate: &ClientCertificate) {
         self.users.entry(certificate.user.clone()).or_default().certificates.insert(certificate.id.clone());
+        self.good.remove_revoked(&self.users);
     }
 
     /// Revokes the certificates that a user has at `now`, and returns the cutoff. That is always later than the user's
@@ -147,6 +172,7 @@ impl Revocations {
         let until = user.until.map_or(now, |previous| now.max(previous.saturating_add(1)));
         user.until = Some(until);
         user.except.clear();
+        self.good.remove_revoked(&self.users);
         until
     }
 
@@ -173,6 +199,8 @@ impl Revocations {
         for (fingerprint, known) in &other.fingerprints {
             has_changed |= self.add_fingerprint(fingerprint, known);
         }
+        self.good.remove_revoked(&self.users);
+        has_changed |= self.good.merge(&other.good, &self.users);
         has_changed
     }
 
@@ -180,7 +208,8 @@ impl Revocations {
     pub fn encode(&self) -> String {
         let fingerprints =
             (!self.fingerprints.is_empty()).then(|| (checksum(&self.fingerprints), self.fingerprints.clone()));
-        let document = Document { checksum: checksum(&self.users), users: self.users.clone(), fingerprints };
+        let good = (!self.good.is_empty()).then(|| (checksum(&self.good), self.good.clone()));
+        let document = Document { checksum: checksum(&self.users), users: self.users.clone(), fingerprints, good };
         serde_json::to_string(&document).expect("its keys are strings") + "\n"
     }
 
@@ -193,11 +222,16 @@ impl Revocations {
     pub fn decode(content: &[u8]) -> Result<Self, DamagedList> {
         let document: Document = serde_json::from_slice(content).map_err(|_| DamagedList)?;
         let is_intact = checksum(&document.users) == document.checksum
-            && document.fingerprints.as_ref().is_none_or(|(sum, fingerprints)| checksum(fingerprints) == *sum);
+            && document.fingerprints.as_ref().is_none_or(|(sum, fingerprints)| checksum(fingerprints) == *sum)
+            && document.good.as_ref().is_none_or(|(sum, good)| checksum(good) == *sum);
         if !is_intact {
             return Err(DamagedList);
         }
-        Ok(Revocations { users: document.users, fingerprints: document.fingerprints.unwrap_or_default().1 })
+        Ok(Revocations {
+            users: document.users,
+            fingerprints: document.fingerprints.unwrap_or_default().1,
+            good: document.good.unwrap_or_default().1,
+        })
     }
 
     /// Reads the file of a data directory. Only a missing file is an empty list. Blocks.
@@ -245,7 +279,8 @@ mod tests {
         let (mut list, old, new) = (Revocations::default(), certificate(1, 900), certificate(2, 1100));
         list.revoke_user("jane", 1000);
         let released = list.encode();
-        assert!(list.identify(&old) && !list.identify(&old) && !list.identify(&new));
+        assert!(list.identify(&old) && !list.identify(&old) && list.identify(&new));
+        assert!(list.has_good_fingerprint("jane", "of-2") && !list.has_good_fingerprint("jane", "of-1"));
         assert!(list.covers_fingerprint("of-1") && !list.covers_fingerprint("of-2"));
         assert!(
             list.encode().starts_with(released.trim_end().strip_suffix('}').expect("an object")),
@@ -253,6 +288,7 @@ mod tests {
         );
         assert_eq!(Revocations::decode(list.encode().as_bytes()).expect("intact"), list);
         assert!(Revocations::decode(list.encode().replace("900", "901").as_bytes()).is_err());
+        assert!(Revocations::decode(list.encode().replace("1100", "1101").as_bytes()).is_err());
         list.exempt(&old);
         assert!(!list.covers_fingerprint("of-1"));
     }
@@ -271,6 +307,34 @@ mod tests {
         assert_eq!(one, other);
     }
 
+    #[test]
+    fn full_copies_keep_the_same_good_fingerprints() {
+        let mut revoked = Revocations::default();
+        let users: Vec<String> = (0..20).map(|user| user.to_string()).collect();
+        for user in &users {
+            revoked.revoke_user(user, -1);
+        }
+        // The first user has half of the certificates, and those that expire last.
+        let all: Vec<ClientCertificate> = (0..2400)
+            .map(|id| {
+                let user = users[if id >= 1200 { 0 } else { 1 + id % 19 }].clone();
+                ClientCertificate { user, not_after: id as i64, ..certificate(id, 0) }
+            })
+            .collect();
+
+        let mut one = revoked.clone();
+        let mut other = revoked;
+        for index in 0..all.len() {
+            let copy = if index % 3 == 0 { &mut one } else { &mut other };
+            copy.identify(&all[index * 7 % all.len()]);
+        }
+        assert!(one.merge(&other) && other.merge(&one) && !one.merge(&other));
+        assert_eq!(one, other);
+
+        let is_kept = |id: &usize| one.has_good_fingerprint(&all[*id].user, &format!("of-{id}"));
+        assert!((0..all.len()).filter(is_kept).eq((300..1200).chain(2300..2400)));
+    }
+
     /// Plays every history of six steps. The model knows only their order, and no times.
     #[test]
     fn old_copies_undo_nothing() {
@@ -282,6 +346,7 @@ mod tests {
                     0 => {
                         let new = certificate(model.len(), now - 300);
                         list.exempt(&new);
+                        list.identify(&new);
                         model.push((new, false));
                     }
                     1 => {
@@ -300,6 +365,10 @@ mod tests {
                 copies.push(list.clone());
             }
             assert!(model.iter().all(|(one, is_revoked)| list.covers(one) == *is_revoked), "{history}");
+            for (one, is_revoked) in &model {
+                let is_known_good = list.has_good_fingerprint("jane", &format!("of-{}", one.id));
+                assert!(!(is_known_good && *is_revoked), "{history}");
+            }
             for mut copy in copies {
                 assert!(!list.merge(&copy), "{history}");
                 let was_behind = copy != list;

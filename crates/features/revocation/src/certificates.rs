@@ -10,7 +10,7 @@ use std::{
 };
 
 use async_trait::async_trait;
-use auth::User;
+use auth::{ExpiringCache, User};
 use generic_server::{
     grants::{CertificateTracker, Grant, NotAdmitted, Withdrawal},
     health::{Check, Unhealthy},
@@ -22,10 +22,17 @@ use tokio_util::sync::CancellationToken;
 
 /// How long a request waits for the store's copy after a start.
 const LOAD_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long a certificate that may be newer than its user's revocation waits for its exemption to arrive.
+/// How long a certificate that may be newer than its user's revocation waits for its exemption to arrive, and a review
+/// for its fingerprint.
 const EXEMPTION_TIMEOUT: Duration = Duration::from_millis(1500);
-/// The number of admitted certificates that are remembered, so that a later revocation finds their fingerprints.
+/// The number of authenticated or issued certificates that are remembered, so that a later revocation finds their
+/// fingerprints.
 const MAX_SEEN: usize = 10_000;
+/// The length of a SHA-256 hash in hexadecimal.
+const FINGERPRINT_LEN: usize = 64;
+/// The number of unknown fingerprints that are remembered, and for how long.
+const UNKNOWN_CAPACITY: usize = 256;
+const UNKNOWN_TTL: Duration = Duration::from_mins(1);
 const CREDENTIAL_ID: &str = "authentication.kubernetes.io/credential-id";
 
 type Connections = Mutex<HashMap<u64, (ClientCertificate, Arc<Withdrawal>)>>;
@@ -40,6 +47,8 @@ pub struct RevokedCertificates {
     connections: Arc<Connections>,
     /// By fingerprint. It is locked after `list`.
     seen: Mutex<HashMap<Option<String>, ClientCertificate>>,
+    /// The fingerprints that a review has waited for in vain. Further reviews do not wait, since they hold seats.
+    unknown: ExpiringCache<()>,
     next_id: AtomicU64,
 }
 
@@ -53,6 +62,7 @@ impl RevokedCertificates {
             store_error: Mutex::default(),
             connections: Arc::default(),
             seen: Mutex::default(),
+            unknown: ExpiringCache::new(UNKNOWN_CAPACITY),
             next_id: AtomicU64::new(0),
         })
     }
@@ -87,6 +97,45 @@ impl RevokedCertificates {
         }
     }
 
+    pub(crate) fn has_revocation(&self, user: &str) -> bool {
+        self.list.borrow().users().contains_key(user)
+    }
+
+    /// Takes note of a certificate that was authenticated or issued. If its user has a revocation, now or later, the list
+    /// gets its fingerprint, and so the other replicas do.
+    pub(crate) fn learn(&self, certificate: &ClientCertificate) {
+        // In this order, a concurrent edit either finds the certificate or shows in the list.
+        self.remember(certificate);
+        if self.has_revocation(&certificate.user) {
+            self.list.send_if_modified(|list| list.identify(certificate));
+        }
+    }
+
+    /// Returns whether a fingerprint belongs to an unrevoked certificate of this user.
+    fn is_good(&self, list: &Revocations, user: &str, fingerprint: &str) -> bool {
+        // The list's room for fingerprints is limited.
+        let is_unrevoked = |certificate: &ClientCertificate| certificate.user == user && !list.covers(certificate);
+        list.has_good_fingerprint(user, fingerprint)
+            || self.seen.lock().get(&Some(fingerprint.to_owned())).is_some_and(is_unrevoked)
+    }
+
+    /// Returns whether a fingerprint is good, or becomes known as good in a moment: another replica may just have
+    /// authenticated the certificate, and proxied its request to the server that now asks.
+    async fn proves_good(&self, user: &str, fingerprint: &str) -> bool {
+        let key = fingerprint.as_bytes();
+        if self.unknown.get(key).is_some() {
+            return self.is_good(&self.list.borrow(), user, fingerprint);
+        }
+
+        let mut changes = self.subscribe();
+        let known = changes.wait_for(|list| self.is_good(list, user, fingerprint));
+        let is_good = matches!(timeout(EXEMPTION_TIMEOUT, known).await, Ok(Ok(_)));
+        if !is_good && key.len() == FINGERPRINT_LEN {
+            self.unknown.insert(key, (), UNKNOWN_TTL);
+        }
+        is_good
+    }
+
     fn remember(&self, certificate: &ClientCertificate) {
         let mut seen = self.seen.lock();
         if seen.contains_key(&certificate.fingerprint) {
@@ -118,12 +167,10 @@ impl CertificateTracker for RevokedCertificates {
         let certificate = ClientCertificate::from_der(certificate).ok_or(NotAdmitted::Unknown)?;
         let is_loaded = timeout(LOAD_TIMEOUT, self.loaded.cancelled()).await.is_ok();
         self.wait_for_exemption(&certificate).await;
-        self.remember(&certificate);
+        self.learn(&certificate);
         // Under this lock, an edit either shows in the list or finds the connection.
         let mut connections = self.connections.lock();
         if self.list.borrow().covers(&certificate) {
-            drop(connections);
-            self.list.send_if_modified(|list| list.identify(&certificate));
             return Err(NotAdmitted::Revoked(certificate.user));
         }
         if !is_loaded {
@@ -142,8 +189,20 @@ impl CertificateTracker for RevokedCertificates {
         }
         // Callers cache the answer. If the store's copy is late, the file's has to do.
         let _ = timeout(LOAD_TIMEOUT, self.loaded.cancelled()).await;
-        let list = self.list.borrow();
-        fingerprints.iter().any(|fingerprint| list.covers_fingerprint(fingerprint))
+        if fingerprints.iter().any(|fingerprint| self.list.borrow().covers_fingerprint(fingerprint)) {
+            return true;
+        }
+        if !self.has_revocation(&user.name) {
+            return false;
+        }
+
+        // The holder of a revoked certificate can alter its signature, and so its fingerprint. Only a known one passes.
+        for fingerprint in fingerprints {
+            if !self.proves_good(&user.name, fingerprint).await {
+                return true;
+            }
+        }
+        false
     }
 }
 

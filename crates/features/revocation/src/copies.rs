@@ -1,13 +1,9 @@
 //! Merges the list in memory with its file and with the store, in both directions.
 
-use std::{
-    path::{Path, PathBuf},
-    sync::Arc,
-    time::Duration,
-};
+use std::{fs, path::PathBuf, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
-use pki::{Issued, REVOKED, Revocations};
+use pki::{ClientCertificate, ISSUED, Issued, REVOKED, Revocations};
 use storage::{Event, Expect, Revision, Sink};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
@@ -16,14 +12,27 @@ use super::{RevokedCertificates, StoredList, StoredListError};
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
-pub(crate) async fn follow_file(revoked: Arc<RevokedCertificates>, data_dir: PathBuf, is_read_only: bool) {
-    let (path, due) = (data_dir.join(REVOKED), Arc::new(Notify::new()));
+/// The files of one server that concern revocations.
+#[derive(Clone)]
+pub struct LocalFiles {
+    /// The directory with the list, and with the record of issued certificates.
+    pub data_dir: PathBuf,
+    /// The server's own client certificates, which may never be presented to the server itself.
+    pub certificates: Vec<PathBuf>,
+}
+
+pub(crate) async fn follow_file(revoked: Arc<RevokedCertificates>, files: LocalFiles, is_read_only: bool) {
+    let mut paths = files.certificates.clone();
+    paths.extend([REVOKED, ISSUED].map(|name| files.data_dir.join(name)));
+    let due = Arc::new(Notify::new());
     let notify = due.clone();
-    let _subscription = reload::on_change(move || reload::Stamp::of([&path]), move || notify.notify_one());
+    let _subscription = reload::on_change(move || reload::Stamp::of(&paths), move || notify.notify_one());
+
     let mut changes = revoked.subscribe();
     loop {
-        let (revoked, data_dir) = (revoked.clone(), data_dir.clone());
-        supervisor::propagate(tokio::task::spawn_blocking(move || merge_file(&revoked, &data_dir, is_read_only)).await);
+        let revoked = revoked.clone();
+        let files = files.clone();
+        supervisor::propagate(tokio::task::spawn_blocking(move || merge_file(&revoked, &files, is_read_only)).await);
         tokio::select! {
             () = due.notified() => {}
             _ = changes.changed() => {}
@@ -31,7 +40,8 @@ pub(crate) async fn follow_file(revoked: Arc<RevokedCertificates>, data_dir: Pat
     }
 }
 
-fn merge_file(revoked: &RevokedCertificates, data_dir: &Path, is_read_only: bool) {
+fn merge_file(revoked: &RevokedCertificates, files: &LocalFiles, is_read_only: bool) {
+    let data_dir = &files.data_dir;
     match Revocations::load(data_dir) {
         Ok(file) => revoked.edit(|list| list.merge(&file)),
         // It may have had a revocation that no other copy has, so it is not overwritten.
@@ -41,7 +51,13 @@ fn merge_file(revoked: &RevokedCertificates, data_dir: &Path, is_read_only: bool
     // An earlier release drops the fingerprints when it rewrites the list. `revoke --list` reports a damaged record.
     if !revoked.subscribe().borrow().is_empty() {
         let issued = Issued::load(data_dir).unwrap_or_default().certificates;
-        revoked.edit(|list| issued.iter().filter(|certificate| list.identify(certificate)).count() > 0);
+        // Whoever presents one of these certificates reports a file that cannot be read.
+        let own = files.certificates.iter().filter_map(|path| ClientCertificate::from_pem(&fs::read(path).ok()?));
+        for certificate in issued.into_iter().chain(own) {
+            if revoked.has_revocation(&certificate.user) {
+                revoked.learn(&certificate);
+            }
+        }
     }
     let list = revoked.subscribe().borrow().clone();
     // A server on etcd need not have a directory.

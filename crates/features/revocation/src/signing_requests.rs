@@ -1,7 +1,7 @@
 //! Exempts the certificates of signing requests that were approved after their user was revoked.
 //!
 //! Signers backdate, so for five minutes their new certificates look older than the revocation. The request tells them
-//! apart, whichever program has signed it. The requests also show the fingerprints of the certificates that are revoked.
+//! apart, whichever program has signed it. The requests also show the fingerprints of their certificates.
 
 use std::sync::Arc;
 
@@ -23,18 +23,12 @@ const MAX_EXEMPTIONS: usize = 100;
 
 pub(crate) async fn follow(revoked: Arc<RevokedCertificates>, requests: Arc<Lister>) {
     let mut changes = revoked.subscribe();
-    let _ = changes.wait_for(|list| !list.is_empty()).await;
     let examine = |object: &Arc<Object>| {
         if let Ok(request) = requests.decode(&object.json())
             && let Some(signed) = Signed::of(&request)
         {
-            revoked.edit(|list| {
-                if signed.is_newer_than_revocation(list) {
-                    list.exempt(&signed.certificate)
-                } else {
-                    list.identify(&signed.certificate)
-                }
-            });
+            revoked.edit(|list| signed.is_newer_than_revocation(list) && list.exempt(&signed.certificate));
+            revoked.learn(&signed.certificate);
         }
     };
     let mut follower = requests.cache().follow(Scope::All, Arc::new(Everything));

@@ -17,8 +17,10 @@ pub struct TokenOwner {
     pub audiences: Arc<[Str]>,
     /// Annotations and warnings about the token's use.
     pub notes: Option<Arc<TokenNotes>>,
-    /// What the token's watches depend on. Without it, they stay open whatever becomes of the token.
+    /// What the token's streams depend on. Without it, they stay open when the token is withdrawn.
     pub basis: Option<Arc<dyn TokenBasis>>,
+    /// The earliest time at which the token may expire, in Unix seconds. Its watches end some time after that.
+    pub expires: Option<i64>,
 }
 
 /// What a token stands on, such as an account or a line in a file. It does not include the token, and does not expire.
@@ -47,7 +49,7 @@ impl TokenNotes {
 impl TokenOwner {
     /// Creates an owner without notes.
     pub fn new(user: Arc<User>, audiences: Arc<[Str]>) -> Self {
-        TokenOwner { user, audiences, notes: None, basis: None }
+        TokenOwner { user, audiences, notes: None, basis: None, expires: None }
     }
 }
 

@@ -56,7 +56,8 @@ impl TokenAuthenticator for BootstrapTokens {
         match user_of(&held, id, secret, Timestamp::now()) {
             Ok(user) => {
                 let basis = self.secrets.basis(Meta::of(&held));
-                Ok(Some(TokenOwner { basis, ..TokenOwner::new(Arc::new(user.authenticated()), audiences) }))
+                let expires = expiry(&field(&held, "expiration"));
+                Ok(Some(TokenOwner { basis, expires, ..TokenOwner::new(Arc::new(user.authenticated()), audiences) }))
             }
             Err(why) => {
                 tracing::debug!(name, error = %why, "bootstrap token rejected by its Secret");
@@ -109,13 +110,7 @@ enum SecretError {
 
 /// Validates a token against its secret and returns its user.
 fn user_of(held: &Value, id: &str, secret: &str, now: Timestamp) -> Result<User, SecretError> {
-    let data = |key: &str| {
-        let text = held
-            .str_at(&["data", key])
-            .and_then(|text| apimachinery::codec::base64::decode(text).ok())
-            .unwrap_or_default();
-        String::from_utf8(text).unwrap_or_default()
-    };
+    let data = |key: &str| field(held, key);
     if Meta::of(held).is_terminating() {
         return Err(SecretError::Terminating);
     }
@@ -130,8 +125,7 @@ fn user_of(held: &Value, id: &str, secret: &str, now: Timestamp) -> Result<User,
     }
     let expiration = data("expiration");
     // An unparsable time counts as expired.
-    let until = Timestamp::parse(&expiration, TimeForm::Seconds).ok();
-    if !expiration.is_empty() && until.is_none_or(|until| until.seconds() <= now.seconds()) {
+    if !expiration.is_empty() && expiry(&expiration).is_none_or(|until| until <= now.seconds()) {
         return Err(SecretError::Expired);
     }
     if data("usage-bootstrap-authentication") != "true" {
@@ -139,6 +133,17 @@ fn user_of(held: &Value, id: &str, secret: &str, now: Timestamp) -> Result<User,
     }
     let groups = groups(&data("auth-extra-groups")).ok_or(SecretError::Group)?;
     Ok(User { name: format!("system:bootstrap:{id}").into(), groups, ..User::default() })
+}
+
+/// Returns a value of a Secret's `data`, which is empty if it is missing or is not text.
+fn field(secret: &Value, key: &str) -> String {
+    let bytes = secret.str_at(&["data", key]).and_then(|text| apimachinery::codec::base64::decode(text).ok());
+    String::from_utf8(bytes.unwrap_or_default()).unwrap_or_default()
+}
+
+/// Converts a token's `expiration` to Unix seconds.
+fn expiry(expiration: &str) -> Option<i64> {
+    Timestamp::parse(expiration, TimeForm::Seconds).ok().map(Timestamp::seconds)
 }
 
 /// Returns the common bootstrap group and the listed subgroups, sorted.

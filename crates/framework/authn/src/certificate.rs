@@ -101,6 +101,21 @@ impl ClientCertificates {
         }))
     }
 
+    /// Returns when the first certificate on the way from a connection's leaf to its CA expires, in Unix seconds.
+    /// Returns `None` if the chain is not trusted now.
+    pub fn expiry_of(
+        &self,
+        chain: &[CertificateDer<'_>],
+        memo: &ArcSwapOption<Box<dyn Any + Send + Sync>>,
+    ) -> Option<i64> {
+        let roots = self.roots.load();
+        let kept = memo.load();
+        match kept.as_ref().and_then(|kept| kept.downcast_ref::<Verified>()) {
+            Some(kept) if Arc::ptr_eq(&kept.roots, &roots) => Some(kept.until),
+            _ => Self::verify(&roots, chain).ok().map(|(_, until)| until),
+        }
+    }
+
     /// Returns the user that a certificate names, if any: CN is the name, each O is a group, and the UID attribute is
     /// read if `reads_uid`.
     ///

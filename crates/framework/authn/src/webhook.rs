@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use apimachinery::{Str, Value, codec::json, go_text::quote, object, value::Seen};
+use apimachinery::{Str, Value, codec::json, go_text::quote, meta::Timestamp, object, value::Seen};
 use async_trait::async_trait;
 use auth::{User, undecided::AuthError};
 use outbound::{Backoff, CallError, KnownKinds, KubeconfigWebhook, ReviewKind};
@@ -144,7 +144,9 @@ fn owner(review: &Value, wanted: &[Str], own: &[Str]) -> Result<Option<TokenOwne
         groups: texts(&["status", "user", "groups"]),
         extra: extra.into_iter().flatten().map(|(key, value)| (key.clone(), values(value))).collect(),
     };
-    Ok(Some(TokenOwner::new(Arc::new(user.authenticated()), audiences.into())))
+    // A TokenReview does not say when the token expires, so that may be at any moment.
+    let expires = Some(Timestamp::now().seconds());
+    Ok(Some(TokenOwner { expires, ..TokenOwner::new(Arc::new(user.authenticated()), audiences.into()) }))
 }
 
 #[cfg(test)]

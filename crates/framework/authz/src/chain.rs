@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use async_trait::async_trait;
-use auth::{Attributes, Authorizer, Decision, Mode, SystemMasters, User, UserRules};
+use auth::{Attributes, Authorizer, Decision, Mode, SystemMasters, User, UserRules, Verdict};
 use cel::SelectorSupport;
 use net::Dial;
 use outbound::{KubeconfigError, KubeconfigWebhook};
@@ -149,6 +149,40 @@ impl Authorizer for ReloadableAuthorizer {
     async fn rules_of(&self, user: &User, namespace: &str) -> UserRules {
         let current = self.current.load_full();
         current.rules_of(user, namespace).await
+    }
+}
+
+/// A view of a chain that stops at the first authorizer that fails, and returns its error.
+///
+/// A new request goes on to the next authorizer, whose denial hides the error. That denial must not end an open stream,
+/// which the failing authorizer may still allow.
+pub struct StopAtError(pub Arc<ReloadableAuthorizer>);
+
+#[async_trait]
+impl Authorizer for StopAtError {
+    async fn authorize(&self, attributes: &Attributes<'_>) -> Decision {
+        let current = self.0.current.load_full();
+        let strict = current.0.iter().map(|one| Arc::new(DenyOnError(one.clone())) as Arc<dyn Authorizer>);
+        let chain = SystemMasters(strict.collect());
+        chain.authorize(attributes).await
+    }
+}
+
+/// Makes an authorizer's error end the chain, as the failure policy `Deny` does.
+struct DenyOnError(Arc<dyn Authorizer>);
+
+#[async_trait]
+impl Authorizer for DenyOnError {
+    async fn authorize(&self, attributes: &Attributes<'_>) -> Decision {
+        let mut decision = self.0.authorize(attributes).await;
+        if decision.verdict == Verdict::NoOpinion && decision.error.is_some() {
+            decision.verdict = Verdict::Deny;
+        }
+        decision
+    }
+
+    async fn reconsider(&self, attributes: &Attributes<'_>) -> Option<Decision> {
+        self.0.reconsider(attributes).await
     }
 }
 

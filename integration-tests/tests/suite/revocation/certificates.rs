@@ -7,7 +7,8 @@ use integration_tests::{Authority, Connection, Issued, Server, tls_config_with};
 use serde_json::json;
 
 use super::{
-    SECRETS, WATCH, WEBSOCKET, admin, assert_ends, attempt, comes_to, credentials, issue, path, read, run, status,
+    SECRETS, WATCH, WEBSOCKET, admin, assert_ends, attempt, comes_to, credentials, issue, path, read,
+    reviews::is_allowed_as, run, status,
 };
 
 #[test]
@@ -144,6 +145,7 @@ fn signing_requests_are_covered() {
     run(&server, &["revoke", "--user=jane"]);
     comes_to(&server, &old, 401);
     let new = sign(&server);
+    server.in_the_end("its reviews pass", || is_allowed_as(&server, "jane", &new.certificate));
     comes_to(&server, &new, 200);
     server.in_the_end("saved", || !read(&server.data().join("pki/revoked.json")).contains(r#""except":[]"#));
     server.kill();

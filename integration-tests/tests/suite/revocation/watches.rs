@@ -10,22 +10,22 @@ use serde_json::{Value, json};
 
 use super::{BOXES, SECRETS, WATCH, WEBSOCKET, aggregate, assert_ends, path};
 
-const CLUSTER: &str = "/apis/rbac.authorization.k8s.io/v1/cluster";
-const LOCAL: &str = "/apis/rbac.authorization.k8s.io/v1/namespaces/default/";
+pub(super) const CLUSTER: &str = "/apis/rbac.authorization.k8s.io/v1/cluster";
+pub(super) const LOCAL: &str = "/apis/rbac.authorization.k8s.io/v1/namespaces/default/";
 
 fn rules(verb: &str) -> Value {
     json!([{"apiGroups": ["*"], "resources": ["*"], "verbs": [verb]}])
 }
 
 /// Creates a role and its binding, both with this name.
-fn allow(server: &Server, scope: &str, name: &str, user: &str, verb: &str) {
+pub(super) fn allow(server: &Server, scope: &str, name: &str, user: &str, verb: &str) {
     server.made(&format!("{scope}roles"), json!({"metadata": {"name": name}, "rules": rules(verb)}));
     let role = json!({"kind": if scope == LOCAL { "Role" } else { "ClusterRole" }, "name": name});
     let binding = json!({"metadata": {"name": name}, "roleRef": role, "subjects": [{"kind": "User", "name": user}]});
     server.made(&format!("{scope}rolebindings"), binding);
 }
 
-fn delete(server: &Server, scope: &str, object: &str) {
+pub(super) fn delete(server: &Server, scope: &str, object: &str) {
     assert_eq!(server.request("DELETE", &format!("{scope}{object}"), None).status, 200);
 }
 
@@ -39,8 +39,21 @@ fn watch_as(server: &Server, user: &str, lines: &str) -> Connection {
     watch(server, "admintoken", &format!("Impersonate-User: {user}\r\n{lines}"))
 }
 
-fn checks(server: &Server, result: &str) -> usize {
+pub(super) fn checks(server: &Server, result: &str) -> usize {
     server.metric(&format!("apiserver_watch_reauthorizations_total{{result=\"{result}\"}}")) as usize
+}
+
+/// Writes a kubeconfig for one path of a webhook, and returns the file's path.
+pub(super) fn webhook_file(server: &Server, webhook: &Webhook, name: &str) -> String {
+    let url = format!("https://127.0.0.1:{}/{name}", webhook.port());
+    let config = json!({
+        "apiVersion": "v1", "kind": "Config", "current-context": "c",
+        "clusters": [{"name": "c", "cluster": {"server": url, "certificate-authority-data": webhook.bundle()}}],
+        "contexts": [{"name": "c", "context": {"cluster": "c"}}],
+    });
+    let file = path(server, name);
+    std::fs::write(&file, config.to_string()).expect("written");
+    file
 }
 
 #[test]
@@ -70,7 +83,8 @@ fn only_affected_watches_end() {
     ending.iter_mut().for_each(assert_ends);
     server.made(SECRETS, json!({"metadata": {"name": "afterward"}}));
     assert!(bystander.receives("afterward") && twice.receives("afterward"));
-    assert_eq!(checks(&server, "denied"), ending.len());
+    // The two watches of each user share their checks.
+    assert_eq!(checks(&server, "denied"), 1 + ending.len() / 2);
 
     // The watch now depends on its other binding, whose loss costs no check of the bystander.
     let allowed = checks(&server, "allowed");
@@ -119,7 +133,9 @@ fn watches_end_with_their_token() {
 fn ended_watches_are_logged_with_a_limit() {
     let mut server = Server::start();
     allow(&server, LOCAL, "bob", "bob", "watch");
-    let mut watches = [(); 60].map(|()| watch(&server, "bobtoken", ""));
+    // With different groups, the watches share no check.
+    let mut watches: [Connection; 60] =
+        std::array::from_fn(|group| watch_as(&server, "bob", &format!("Impersonate-Group: {group}\r\n")));
     delete(&server, LOCAL, "rolebindings/bob");
     watches.iter_mut().for_each(assert_ends);
     server.terminate();
@@ -154,13 +170,7 @@ fn failing_authorizer_ends_nothing() {
         if shared.load(Ordering::SeqCst) { Answer::Json(review) } else { Answer::Raw(400, String::new()) }
     });
     let mut server = Server::prepare();
-    let cluster = json!({"server": format!("https://127.0.0.1:{}", webhook.port()), "certificate-authority-data": webhook.bundle()});
-    let config = json!({
-        "apiVersion": "v1", "kind": "Config", "current-context": "c",
-        "clusters": [{"name": "c", "cluster": cluster}], "contexts": [{"name": "c", "context": {"cluster": "c"}}],
-    });
-    let file = path(&server, "webhook");
-    std::fs::write(&file, config.to_string()).expect("written");
+    let file = webhook_file(&server, &webhook, "webhook");
     server.set_arguments(&["--authorization-mode=Webhook", "--authorization-webhook-config-file", &file]);
     server.run();
     let [mut kept, mut lost] = ["kept", "lost"].map(|user| {

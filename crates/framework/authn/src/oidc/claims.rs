@@ -163,7 +163,7 @@ fn read_texts(value: &Value) -> Result<Vec<Str>, &'static str> {
 }
 
 /// Parses a date in Unix seconds.
-fn date(value: Option<&Value>) -> Result<Option<i64>, String> {
+pub(super) fn date(value: Option<&Value>) -> Result<Option<i64>, String> {
     match value {
         None => Ok(None),
         Some(Value::Int(seconds)) => Ok(Some(*seconds)),

@@ -176,7 +176,7 @@ impl TokenAuthenticator for Issuers {
         let Some(named) = jwt::claimed_issuer(token) else { return Ok(None) };
         let issuer = current.issuers.iter().find(|issuer| is_issuer(&issuer.config.issuer.url, &named));
         let Some(issuer) = issuer else { return Ok(None) };
-        let user = issuer.user(token).await?;
-        Ok(Some(TokenOwner::new(Arc::new(user.authenticated()), audiences)))
+        let (user, expires) = issuer.user(token).await?;
+        Ok(Some(TokenOwner { expires, ..TokenOwner::new(Arc::new(user.authenticated()), audiences) }))
     }
 }

@@ -85,18 +85,19 @@ impl IssuerTokens {
         Ok(IssuerTokens { config, expressions, verification, provider, distributed, metrics })
     }
 
-    /// Authenticates a token that claims to be from this provider.
-    async fn user(&self, text: &str) -> Result<User, TokenError> {
+    /// Authenticates a token that claims to be from this provider. Returns its user, and its expiry in Unix seconds.
+    async fn user(&self, text: &str) -> Result<(User, Option<i64>), TokenError> {
         let started = Instant::now();
         let user = self.judge(text).await;
         self.metrics.judged(user.is_ok(), started.elapsed());
         user
     }
 
-    async fn judge(&self, text: &str) -> Result<User, TokenError> {
+    async fn judge(&self, text: &str) -> Result<(User, Option<i64>), TokenError> {
         let invalid = TokenError::Invalid;
         let claims = self.verification.verify(text, &self.provider).await.map_err(TokenError::Unavailable)?;
         let claims = claims.map_err(|why| invalid(format!("oidc: verify token: {why}")))?;
+        let expires = claims::date(claims.get("exp")).map_err(invalid)?;
         let Value::Object(mut claims) = claims else {
             return Err(invalid("oidc: parse claims: not a JSON object".to_owned()));
         };
@@ -104,7 +105,8 @@ impl IssuerTokens {
             let expanded = distributed.expand(&mut claims).await;
             expanded.map_err(|why| invalid(format!("oidc: could not expand distributed claims: {why}")))?;
         }
-        mapping::user_of(&self.config, &self.expressions, &claims).map_err(invalid)
+        let user = mapping::user_of(&self.config, &self.expressions, &claims).map_err(invalid)?;
+        Ok((user, expires))
     }
 }
 

@@ -10,13 +10,19 @@ use auth::{
     Authorizer,
     reload::{Followed, ReloadError, ReloadMetrics},
 };
-use authz::{Abac, AuthorizerMetrics, Authorizers, AuthorizersError, ReloadableAuthorizer};
+use authz::{
+    Abac, AuthorizerMetrics, Authorizers, AuthorizersError, ReloadableAuthorizer, StopAtError, config::AuthorizerType,
+};
 use generic_server::config_files;
 use kube_core::{groups::rbac::Rbac, node_authorizer::NodeAuthorizer};
 use outbound::egress::Network;
+use revocation::{ChainTraits, StreamPermissions};
 use tokio_util::sync::CancellationToken;
 
 use super::assembly::Assembly;
+
+/// An authorizer chain, and the tracker of its streams if its decisions can change.
+type TrackedChain = (Arc<dyn Authorizer>, Option<Arc<StreamPermissions>>);
 
 /// Builds the authorizer chain: system:masters, then the configured authorizers in order. A configuration file is
 /// reloaded on change until the server stops.
@@ -24,7 +30,7 @@ pub(super) fn authorizer(
     Assembly { config, server, egress, metrics, lifecycle, environment, .. }: &Assembly<'_>,
     rbac: &Arc<Rbac>,
     nodes: &Arc<NodeAuthorizer>,
-) -> Result<Arc<dyn Authorizer>> {
+) -> Result<TrackedChain> {
     let (authorization, registry, cancel) = (&config.authorization, metrics.registry(), lifecycle.stopped_listening());
     let policies = |path| environment.step(abac(path).context("--authorization-policy-file"));
     let authorizers = Authorizers {
@@ -36,15 +42,26 @@ pub(super) fn authorizer(
     };
     let flag = if authorization.file.is_some() { "authorization-config" } else { "authorization-webhook-config-file" };
     let invalid = |why: AuthorizersError| anyhow::anyhow!("--{flag}: invalid authorization config: {why}");
-    let Some((path, content)) = &authorization.file else {
-        return Ok(Arc::new(authorizers.build(&authorization.authorizers).map_err(invalid)?));
+
+    let has = |of_type| authorization.authorizers.iter().any(|one| one.of_type == of_type);
+    let traits = ChainTraits {
+        rbac: has(AuthorizerType::Rbac).then(|| rbac.clone()),
+        may_call_webhooks: has(AuthorizerType::Webhook) || authorization.file.is_some(),
     };
+    let Some((path, content)) = &authorization.file else {
+        let chain: Arc<dyn Authorizer> = Arc::new(authorizers.build(&authorization.authorizers).map_err(invalid)?);
+        let can_change = traits.rbac.is_some() || traits.may_call_webhooks || has(AuthorizerType::Node);
+        let streams = can_change.then(|| StreamPermissions::new(chain.clone(), traits, registry));
+        return Ok((chain, streams));
+    };
+
     let reloadable = ReloadableAuthorizer::new(authorizers, &authorization.authorizers, authorization.selectors);
     let reloadable = Arc::new(reloadable.map_err(invalid)?);
     let metrics = ReloadMetrics::new(registry, "authorization_config_controller", server, content);
     let followed = Followed::new("authorization configuration", path.clone(), content.clone());
     tokio::spawn(follow((followed, path.clone()), reloadable.clone(), metrics, cancel.clone()));
-    Ok(reloadable)
+    let streams = StreamPermissions::new(Arc::new(StopAtError(reloadable.clone())), traits, registry);
+    Ok((reloadable, Some(streams)))
 }
 
 async fn follow(

@@ -83,6 +83,7 @@ impl Assembly<'_> {
             ready: None,
             cors: None,
             request_timeout: self.config.requests.timeout,
+            min_watch_timeout: self.config.requests.min_watch_timeout,
             compress: false,
             serves_cbor: false,
             parts_with_strangers: false,
