@@ -189,7 +189,10 @@ fn mistakes(fields: &[String]) -> impl Iterator<Item = &'static str> {
 impl TokenAuthenticator for StaticTokens {
     async fn authenticate(&self, token: &str, audiences: Option<&[Str]>) -> Result<Option<TokenOwner>, TokenError> {
         let Some(line) = self.line(token) else { return Ok(None) };
-        let owner = |audiences| TokenOwner { user: line.user.clone(), audiences, notes: None, basis: Some(line) };
+        let owner = |audiences| {
+            let owner = TokenOwner::new(line.user.clone(), audiences);
+            TokenOwner { basis: Some(line), ..owner }
+        };
         Ok(audiences_of(&self.audiences, audiences).map(owner))
     }
 }

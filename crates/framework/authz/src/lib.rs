@@ -17,7 +17,7 @@ mod review;
 mod webhook;
 
 pub use abac::{Abac, PolicyFault, PolicyFileError};
-pub use chain::{Authorizers, AuthorizersError, ReloadableAuthorizer};
+pub use chain::{Authorizers, AuthorizersError, ReloadableAuthorizer, StopAtError};
 pub use conditions::Conditions;
 pub use metrics::AuthorizerMetrics;
 pub use review::ReviewVersion;

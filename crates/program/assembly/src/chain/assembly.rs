@@ -11,7 +11,6 @@ use apimachinery::{Str, compatibility::Change, meta::ip};
 use arc_swap::ArcSwap;
 use auth::Authorizer;
 use authn::oidc::Issuers;
-use authz::config::AuthorizerType;
 use configuration::config::Config;
 use generic_server::{
     flow_control::FlowControl,
@@ -26,7 +25,7 @@ use registry::{
     Backing, Listers, Placement, Registry, RegistrySettings, Resolver, admission::Admission, budgets::Budgets,
     features::FeatureGate,
 };
-use revocation::WatchPermissions;
+use revocation::StreamPermissions;
 use storage::cache::Cache;
 
 use super::{Environment, admission_chain, authorization, encryption, identity, remotes, stores};
@@ -107,8 +106,8 @@ pub(super) struct Access {
     pub(super) authorizer: Arc<dyn Authorizer>,
     pub(super) admission: Arc<dyn Admission>,
     pub(super) flow_control: Option<Arc<FlowControl>>,
-    /// Set if RBAC is one of the authorizers.
-    pub(super) watches: Option<Arc<WatchPermissions>>,
+    /// Set if the authorizers' decisions can change.
+    pub(super) streams: Option<Arc<StreamPermissions>>,
 }
 
 impl<'a> Assembly<'a> {
@@ -204,9 +203,7 @@ impl<'a> Assembly<'a> {
         let rbac = Arc::new(Rbac::new(listers));
         let nodes = Arc::new(NodeAuthorizer::new(listers, &backing.settings.features));
         let authorizer = authorization::authorizer(self, &rbac, &nodes);
-        let authorizer = environment.step(authorizer)?.unwrap_or_else(|| rbac.clone());
-        let has_rbac = config.authorization.authorizers.iter().any(|one| one.of_type == AuthorizerType::Rbac);
-        let watches = has_rbac.then(|| WatchPermissions::new(rbac.clone(), authorizer.clone(), registry));
+        let (authorizer, streams) = environment.step(authorizer)?.unwrap_or_else(|| (rbac.clone(), None));
         let authorizer = self.activity().map_or(authorizer.clone(), |log| log.authorizer(authorizer));
         let policies = Policies::new(listers, RestMapper(tables.all()), authorizer.clone(), resolver.clone());
         let policies = if environment.collector.is_some() { policies.offline() } else { policies };
@@ -221,7 +218,7 @@ impl<'a> Assembly<'a> {
             stop.clone(),
         );
         let admission = admission_chain::chain(self, listers, (&policies, &manifests), (rbac, &authorizer))?;
-        Ok(Access { authorizer, admission, flow_control: flow_control(config, metrics), watches })
+        Ok(Access { authorizer, admission, flow_control: flow_control(config, metrics), streams })
     }
 }
 
