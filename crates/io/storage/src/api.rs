@@ -287,6 +287,12 @@ pub trait Store: Send + Sync + 'static {
         Err(Error::NoTimes)
     }
 
+    /// Returns the last revision of the commit that wrote a revision. A restore is one commit of many revisions, and the
+    /// states between them were never current. After a compaction, the result may be later than that.
+    async fn end_of_commit(&self, revision: Revision) -> Result<Revision, Error> {
+        Ok(revision)
+    }
+
     /// Returns the number of keys that start with `prefix`.
     async fn count(&self, prefix: &str) -> Result<usize, Error>;
 

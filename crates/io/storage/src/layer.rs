@@ -147,6 +147,10 @@ impl<L: Layer> Store for L {
         self.inner().revision_at(time).await
     }
 
+    async fn end_of_commit(&self, revision: Revision) -> Result<Revision, Error> {
+        self.inner().end_of_commit(revision).await
+    }
+
     async fn count(&self, prefix: &str) -> Result<usize, Error> {
         Layer::count(self, prefix).await
     }

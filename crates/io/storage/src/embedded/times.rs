@@ -148,6 +148,33 @@ impl Shared {
         })
     }
 
+    /// Implements [`Store::end_of_commit`](crate::Store::end_of_commit). The records of one commit have the same time.
+    pub(super) fn end_of_commit(&self, revision: Revision) -> Result<Revision, Error> {
+        self.reading(|| {
+            let ((), newest, view) = self.consult(|_| Ok(()))?;
+            let records = Records::open(&view)?;
+            let Some((mut last, written)) = records.first(revision)? else { return Ok(newest.max(revision)) };
+            if written == 0 {
+                return Ok(last);
+            }
+
+            // Most commits have one record and a restore may have millions, so the steps grow.
+            let mut step = 1;
+            loop {
+                match records.first(last + step)? {
+                    Some((found, time)) if time == written => {
+                        last = found;
+                        step *= 2;
+                    }
+                    _ if step > 1 => step /= 2,
+                    // The commit may have gone on with records that have been compacted.
+                    Some((next, _)) => return Ok(next - 1),
+                    None => return Ok(newest.max(last)),
+                }
+            }
+        })
+    }
+
     fn differences(&self, prefix: &str, from: Revision, next: Revision, to: Revision) -> Result<Differences, Error> {
         self.reading(|| {
             let ((), _, view) = self.consult(|index| {

@@ -190,3 +190,25 @@ async fn wrong_clock_does_no_lasting_harm() {
         store.close().await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn commit_ends_where_the_next_begins() {
+    let folder = scratch::folder();
+    let store = open(folder.path(), SystemTime::now(), EmbeddedOptions::default());
+    let mut commits = Vec::new();
+    for length in [1, 2, 1, 3, 7, 8, 100, 1] {
+        let key = format!("/{}", commits.len());
+        commits
+            .push(store.put_series(&key, Bytes::new(), vec![Bytes::new(); length - 1], Expect::Absent).await.unwrap());
+    }
+    let check = async |store: &Embedded| {
+        for commit in &commits {
+            for revision in commit {
+                assert_eq!(store.end_of_commit(*revision).await.unwrap(), commit[commit.len() - 1], "of {revision}");
+            }
+        }
+    };
+    check(&store).await;
+    store.close().await;
+    check(&open(folder.path(), SystemTime::now(), EmbeddedOptions::default())).await;
+}
