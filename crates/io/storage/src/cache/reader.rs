@@ -349,6 +349,16 @@ impl Cache {
         self.store.revision_at(time).await.map_err(|error| CacheError::of_past(error, None))
     }
 
+    /// Returns the last revision of the commit that wrote a revision; see [`Store::end_of_commit`].
+    pub async fn end_of_commit(&self, revision: Revision) -> Result<Revision, CacheError> {
+        self.store.end_of_commit(revision).await.map_err(CacheError::Store)
+    }
+
+    /// Asks the store for its revision. Concurrent callers share a request.
+    pub async fn store_revision(&self) -> Result<Revision, CacheError> {
+        self.asking.revision(&*self.store).await.map_err(CacheError::Store)
+    }
+
     /// Converts a value from the store to an entry, reusing the cached one if it is the same.
     pub fn entry_of(&self, kv: KeyValue) -> CacheEntry {
         self.cached_entry(&kv).unwrap_or_else(|| self.shared.entry_of(kv))

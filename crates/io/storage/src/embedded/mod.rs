@@ -352,6 +352,12 @@ impl Store for Embedded {
         .await
     }
 
+    async fn end_of_commit(&self, revision: Revision) -> Result<Revision, Error> {
+        self.shared.open()?;
+        // Like a get, this reads a page or two.
+        self.shared.end_of_commit(revision)
+    }
+
     async fn count(&self, prefix: &str) -> Result<usize, Error> {
         self.shared.open()?;
         Ok(self.shared.index().count(prefix))
