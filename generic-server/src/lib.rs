@@ -46,6 +46,8 @@
 //! | Errors | [`authn::NoRandomNumbers`], [`authn::TokenFileError`], [`flags::FlagError`], [`outbound::CallError`], [`outbound::ClientError`], [`outbound::KubeconfigError`], [`outbound::SendError`], [`reload::LoadError`], [`storage::Error`], [`storage::encrypt::EncryptionError`], [`storage::encrypt::KmsError`], [`x509::RootsError`] |
 #![cfg_attr(feature = "etcd", doc = "| With the feature `etcd` | [`storage::etcd::EtcdOptions`] |")]
 
+#[doc(hidden)]
+pub mod access_history;
 mod activity;
 mod body;
 mod compress;

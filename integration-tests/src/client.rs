@@ -19,6 +19,8 @@ use serde_json::Value;
 
 use crate::Issued;
 
+const ADMIN_TOKEN: &str = "admintoken";
+
 /// A response.
 #[derive(Debug)]
 pub struct Reply {
@@ -44,13 +46,13 @@ impl Reply {
 
 /// Sends a request with the administrator's token and reads the response.
 pub fn send(port: u16, method: &str, path: &str, content_type: &str, body: &[u8]) -> std::io::Result<Reply> {
-    raw(port, &written(method, path, content_type, body))
+    raw(port, &written(ADMIN_TOKEN, method, path, content_type, body))
 }
 
-/// Serializes a request with the administrator's token.
-fn written(method: &str, path: &str, content_type: &str, body: &[u8]) -> Vec<u8> {
+/// Serializes a request.
+fn written(token: &str, method: &str, path: &str, content_type: &str, body: &[u8]) -> Vec<u8> {
     let mut request = format!(
-        "{method} {path} HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer admintoken\r\nConnection: close\r\n"
+        "{method} {path} HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer {token}\r\nConnection: close\r\n"
     );
     if !content_type.is_empty() {
         request.push_str(&format!("Content-Type: {content_type}\r\n"));
@@ -76,9 +78,15 @@ pub struct Watch {
 }
 
 impl Watch {
-    /// Opens the watch and reads the response head, whose status must be 200.
+    /// Opens the watch as the administrator, and reads the response head, whose status must be 200.
     pub fn open(port: u16, path: &str) -> std::io::Result<Watch> {
-        let (status, headers, mut reader) = exchange(&format!("127.0.0.1:{port}"), &written("GET", path, "", b""))?;
+        Self::open_as(port, ADMIN_TOKEN, path)
+    }
+
+    /// Like [`Watch::open`], with a user's token.
+    pub fn open_as(port: u16, token: &str, path: &str) -> std::io::Result<Watch> {
+        let (status, headers, mut reader) =
+            exchange(&format!("127.0.0.1:{port}"), &written(token, "GET", path, "", b""))?;
         if status == 200 {
             let length = headers.iter().find(|(name, _)| name == "content-length");
             return Ok(Watch { reader, partial: Vec::new(), length: length.and_then(|(_, it)| it.parse().ok()) });

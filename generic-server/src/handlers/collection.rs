@@ -11,9 +11,11 @@ use super::{
     Target, expiry, external,
     list::{self, Page},
     list_options::{ListOptions, Selection},
+    replaced_versions::{self, EarlyEvents},
     reused_namespace,
     transform::View,
 };
+use crate::access_history;
 
 /// The start of a watch. The inner error is about its starting point: the request was well-formed, so that is reported
 /// as an event, as upstream does.
@@ -56,7 +58,7 @@ impl Collection for Cached {
     }
 
     async fn watch(&self, request: (&Target, &View), _: &Arc<Selection>, from: (Start, WatchOptions)) -> Opened {
-        let ((target, _), (start, options)) = (request, from);
+        let ((target, view), (start, options)) = (request, from);
         if let Start::After(revision) = start
             && target.registry.is_expired(revision).await?
         {
@@ -67,12 +69,19 @@ impl Collection for Cached {
         {
             return Ok(Err(reused_namespace::expired()));
         }
+        let early = match start {
+            Start::After(revision) => EarlyEvents::of_watch(target, view, &options.scope, revision).await?,
+            Start::Initial(_) | Start::Now => None,
+        };
         let start = match start {
-            Start::Initial(at) => Start::Initial(reused_namespace::after_predecessor(target, at).await),
+            Start::Initial(at) => {
+                let at = reused_namespace::after_predecessor(target, at).await;
+                Start::Initial(replaced_versions::after_access_began(target, at).await)
+            }
             other => other,
         };
         match target.registry.cache().watch(start, options).await {
-            Ok(watcher) => Ok(Ok(Feed::Cache(watcher))),
+            Ok(watcher) => Ok(Ok(Feed::Cache(watcher, early))),
             Err(error @ (CacheError::Expired { .. } | CacheError::TooLarge { .. })) => Ok(Err(read_error(&error))),
             Err(error) => Err(read_error(&error)),
         }
@@ -111,33 +120,38 @@ impl Collection for Backed<'_> {
 /// The source of a watch's events.
 #[allow(clippy::large_enum_variant, reason = "the large one is the usual one")]
 pub(super) enum Feed {
-    Cache(Watcher),
+    Cache(Watcher, Option<Box<EarlyEvents>>),
     External(external::Events),
 }
 
 impl Feed {
     /// Returns whether the cache has initial events that it has not handed out.
     pub(super) fn is_in_initial_state(&self) -> bool {
-        matches!(self, Feed::Cache(watcher) if watcher.is_in_initial_state())
+        matches!(self, Feed::Cache(watcher, _) if watcher.is_in_initial_state())
     }
 
     /// Returns whether the event that was just read belongs to the initial state, or marks its end.
     pub(super) fn is_initial(&self, event: &WatchEvent) -> bool {
         match (self, event) {
             (Feed::External(events), _) => events.is_in_initial_state(),
-            (Feed::Cache(_), WatchEvent::Object { change, .. }) => change.is_none(),
-            (Feed::Cache(_), WatchEvent::Bookmark { initial_events_end, .. }) => *initial_events_end,
+            (Feed::Cache(..), WatchEvent::Object { change, .. }) => change.is_none(),
+            (Feed::Cache(..), WatchEvent::Bookmark { initial_events_end, .. }) => *initial_events_end,
         }
     }
 
     /// Returns the next event. A failure has a status if the client must be told.
     pub(super) async fn next(&mut self) -> Option<Result<WatchEvent, Option<Status>>> {
         Some(match self {
-            Feed::Cache(watcher) => watcher.next().await?.map_err(|_| {
-                watcher.is_void().then(|| {
+            Feed::Cache(watcher, early) => match watcher.next().await? {
+                Ok(event) => {
+                    early.take_if(|early| early.end_before(&event));
+                    let is_hidden = early.as_ref().is_some_and(|early| early.hides(&event));
+                    if is_hidden { Err(Some(access_history::expired())) } else { Ok(event) }
+                }
+                Err(_) => Err(watcher.is_void().then(|| {
                     Status::expired("the storage was restored to an earlier state, or its cache lost a change")
-                })
-            }),
+                })),
+            },
             Feed::External(events) => events.next().await?.map_err(Some),
         })
     }

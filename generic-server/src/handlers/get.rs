@@ -1,6 +1,6 @@
 //! GET of one object.
 
-use std::{pin::pin, time::SystemTime};
+use std::{pin::pin, slice, time::SystemTime};
 
 use apimachinery::meta::status::Status;
 use audit::Layer;
@@ -10,9 +10,9 @@ use storage::cache::ReadAt;
 use super::{
     Target,
     list_options::{parse_resource_version, parse_revision},
-    point_in_time, reused_namespace, span, transform,
+    point_in_time, replaced_versions, reused_namespace, span, transform,
 };
-use crate::{offload, response::Response};
+use crate::{access_history, offload, response::Response};
 
 /// Serves the request.
 pub(super) async fn serve(target: Target) -> Result<Response, Status> {
@@ -25,6 +25,7 @@ pub(super) async fn serve(target: Target) -> Result<Response, Status> {
         Some(moment) => Box::pin(past(&target, moment)).await?,
         None => version(&target).map_err(|error| target.request.audit.client_error(error))?,
     };
+    let at = replaced_versions::after_access_began(&target, at).await;
     let info = &target.request.info;
     traces::event("About to Get from storage", |_| {});
     let span = span::of_get(&target.request, || target.registry.shown_key(&info.namespace, &info.name));
@@ -32,6 +33,11 @@ pub(super) async fn serve(target: Target) -> Result<Response, Status> {
     let object = target.request.audit.timed(Layer::Storage, span.within(pin!(read))).await;
     drop(span);
     let object = object.map_err(|status| target.in_own_group(target.read_failed(status)))?;
+    if let ReadAt::Exact(revision) = at
+        && Box::pin(replaced_versions::is_any_hidden(&target, revision, slice::from_ref(&object))).await?
+    {
+        return Err(access_history::expired());
+    }
     let shown = view.object(StatusCode::OK, &target.registry, &object, at);
     if object.json_len() <= offload::INLINE {
         return shown.await;

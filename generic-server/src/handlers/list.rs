@@ -16,10 +16,10 @@ use super::{
     continue_token::ContinueToken,
     converted, expiry,
     list_options::ListOptions,
-    point_in_time, reused_namespace, span,
+    point_in_time, replaced_versions, reused_namespace, span,
     transform::{ListMeta, View},
 };
-use crate::response::Response;
+use crate::{access_history, response::Response};
 
 type Resources = Box<dyn Fn(&Resource) -> bool + Send + Sync>;
 
@@ -71,6 +71,7 @@ pub(super) async fn read_page(target: &Target, view: &View, options: &ListOption
         Some(moment) => ReadAt::Exact(point_in_time::revision(registry, moment).await?),
         None => reused_namespace::after_predecessor(target, options.read_at()?).await,
     };
+    let at = replaced_versions::after_access_began(target, at).await;
     if let ReadAt::Exact(revision) = at
         && reused_namespace::is_state_of_predecessor(target, revision).await?
     {
@@ -116,6 +117,12 @@ pub(super) async fn read_page(target: &Target, view: &View, options: &ListOption
         page.objects.extend(next.objects);
         page.meta = next.meta;
         page.search.1 += next.search.1;
+    }
+    if let ReadAt::Exact(revision) = at
+        && Box::pin(replaced_versions::is_any_hidden(target, revision, &page.objects)).await?
+    {
+        let is_continued = options.continuation.is_some();
+        return Err(if is_continued { expired(registry, options).await } else { access_history::expired() });
     }
     let (by, looked_at) = page.search;
     cache.note_list(by, looked_at, page.objects.len());

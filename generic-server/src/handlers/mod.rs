@@ -20,6 +20,7 @@ mod patch;
 mod permission;
 mod point_in_time;
 mod read_ahead;
+mod replaced_versions;
 mod reused_namespace;
 pub mod scale;
 mod scale_fields;

@@ -1,8 +1,8 @@
 //! `?at=TIME`: point-in-time get and list, an extension specific to this server.
 //!
 //! TIME is RFC 3339, with microsecond precision. The state is that of the last write up to then, and the response
-//! matches a list at that resourceVersion with resourceVersionMatch=Exact. Anyone who can read an object now can read
-//! its history.
+//! matches a list at that resourceVersion with resourceVersionMatch=Exact. [`super::replaced_versions`] limits how
+//! far back a user can read.
 
 use std::time::SystemTime;
 

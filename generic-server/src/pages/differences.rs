@@ -19,11 +19,11 @@ use apimachinery::{
     },
     object,
     patch::apply::FieldSet,
-    request::resource_info,
+    request::{RequestInfo, resource_info},
 };
 use arc_swap::ArcSwap;
 use async_trait::async_trait;
-use auth::authorize_info;
+use auth::{Attributes, User, authorize_info};
 use bytes::Bytes;
 use futures_util::stream;
 use http::{Method, StatusCode};
@@ -36,6 +36,7 @@ use storage::{
 use tokio::task::spawn_blocking;
 
 use crate::{
+    access_history,
     body::{Body, BodyError},
     endpoint::Endpoint,
     offload,
@@ -129,6 +130,40 @@ impl Differences {
 }
 
 impl Walk {
+    /// Refuses a diff that describes a version which was gone when the user got one of these permissions.
+    async fn check_access(&self, user: &User, permissions: [&RequestInfo; 2]) -> Result<(), Status> {
+        let Some(history) = access_history::of(user) else { return Ok(()) };
+        let (from, to) = self.revisions;
+        let mut began = None;
+        for info in permissions {
+            began = began.max(history.began_after(&Attributes { user, info }, from).await?);
+        }
+        let Some(began) = began else { return Ok(()) };
+
+        // A line describes the object's version at `from`, and its version at `to` if that was written in between.
+        let hides_earlier = self.is_any_replaced((from, to.min(began)), 0).await?;
+        if hides_earlier || to < began && self.is_any_replaced((to, began), from).await? {
+            return Err(access_history::expired());
+        }
+        Ok(())
+    }
+
+    /// Returns whether a wanted object was written after `written_after`, and replaced or deleted between two revisions.
+    async fn is_any_replaced(&self, between: (Revision, Revision), written_after: Revision) -> Result<bool, Status> {
+        let is_replaced = |found: &Difference| {
+            found.before.is_some_and(|before| before > written_after) && self.is_wanted(&found.key)
+        };
+        let mut next = Some(between.0 + 1);
+        while let Some(revision) = next {
+            let part = self.store.differences("/".into(), between, revision).await.map_err(status_of)?;
+            if part.keys.iter().any(is_replaced) {
+                return Ok(true);
+            }
+            next = part.next;
+        }
+        Ok(false)
+    }
+
     /// Reads the next part.
     async fn read(&mut self) -> Result<(), Error> {
         let Some(next) = self.next else { return Ok(()) };
@@ -162,14 +197,16 @@ impl Walk {
         Some((lister, namespace, name))
     }
 
-    async fn tell(&self, found: &Difference) -> Result<Option<Bytes>, BodyError> {
-        let place = self.place(&found.key);
-        let (resource, namespace) = place.map_or((None, ""), |(lister, namespace, _)| {
+    fn is_wanted(&self, key: &str) -> bool {
+        let (resource, namespace) = self.place(key).map_or((None, ""), |(lister, namespace, _)| {
             (Some(Str::from(lister.group_resource().to_string())), namespace)
         });
-        if self.wanted.resource.is_some() && self.wanted.resource != resource
-            || self.wanted.namespace.as_ref().is_some_and(|wanted| *wanted != namespace)
-        {
+        (self.wanted.resource.is_none() || self.wanted.resource == resource)
+            && self.wanted.namespace.as_ref().is_none_or(|wanted| *wanted == namespace)
+    }
+
+    async fn tell(&self, found: &Difference) -> Result<Option<Bytes>, BodyError> {
+        if !self.is_wanted(&found.key) {
             return Ok(None);
         }
         let mut line = object! {
@@ -179,7 +216,7 @@ impl Walk {
                 _ => "update",
             },
         };
-        let Some((lister, namespace, name)) = place else {
+        let Some((lister, namespace, name)) = self.place(&found.key) else {
             // The key is internal to the server or belongs to a deleted CRD.
             line.set(&["key"], &*found.key);
             return Ok(Some(finish(line, found)));
@@ -269,6 +306,7 @@ impl Endpoint for Differences {
         let wanted = resource_info("diff", GvrRef::new("internal.apiserver.k8s.io", "v1", "embeddedstores"));
         authorize_info(&*request.authorizer, &wanted, &request.user).await?;
         let walk = self.walk(&request).await?;
+        walk.check_access(&request.user, [&request.info, &wanted]).await?;
         let lines = stream::try_unfold(walk, |mut walk| async move {
             let line = walk.line().await?;
             Ok::<_, BodyError>(line.map(|line| (line, walk)))

@@ -1,5 +1,7 @@
 //! History: point-in-time reads, and diffs between two states.
 
+mod access;
+
 use integration_tests::Server;
 use serde_json::{Value, json};
 

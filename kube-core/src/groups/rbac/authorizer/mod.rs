@@ -6,6 +6,7 @@
 
 mod coverage;
 mod escalation;
+mod history;
 mod policy;
 mod rule;
 
@@ -15,9 +16,11 @@ use std::sync::{
 };
 
 use apimachinery::meta::Status;
-use arc_swap::ArcSwapOption;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use async_trait::async_trait;
-use auth::{Attributes, Authorizer, Decision, NonResourceRule, ResourceRule, User, UserRules, aggregate};
+use auth::{
+    Attributes, Authorizer, Decision, NonResourceRule, ResourceRule, SystemMasters, User, UserRules, aggregate,
+};
 pub(crate) use coverage::Coverage;
 pub(crate) use escalation::{NoEscalation, same_but_for_owners};
 use futures_util::future::try_join_all;
@@ -37,6 +40,7 @@ pub struct Rbac {
     making: Mutex<()>,
     /// The number of indexes made so far.
     version: AtomicU64,
+    other_authorizers: Arc<ArcSwap<SystemMasters>>,
 }
 
 /// The rules that apply to a user, and the bound roles that do not exist.
@@ -53,7 +57,14 @@ impl Rbac {
             policy: ArcSwapOption::empty(),
             making: Mutex::default(),
             version: AtomicU64::new(0),
+            other_authorizers: Arc::new(ArcSwap::from_pointee(SystemMasters(Vec::new()))),
         }
+    }
+
+    /// Returns the place for the server's authorizer chain without RBAC. What that chain allows, a user can read from
+    /// before RBAC allowed it.
+    pub fn other_authorizers(&self) -> &Arc<ArcSwap<SystemMasters>> {
+        &self.other_authorizers
     }
 
     /// Returns the listers of the roles and bindings.

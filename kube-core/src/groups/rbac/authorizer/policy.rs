@@ -2,7 +2,7 @@
 //! structure with the old one, and only changed objects are parsed again.
 
 use std::{
-    collections::{BTreeSet, HashSet},
+    collections::{BTreeMap, BTreeSet, HashSet},
     sync::Arc,
 };
 
@@ -214,6 +214,11 @@ impl Policy {
         self.states.iter().zip(states).all(|(own, other)| own.shares(other))
     }
 
+    /// Returns the snapshots that the index reflects.
+    pub(super) fn states(&self) -> &States {
+        &self.states
+    }
+
     /// Indexes the snapshots. Objects that cannot be decoded grant nothing.
     pub(crate) fn new(registries: &[Arc<Lister>; 4], states: States) -> Self {
         let mut policy = Policy {
@@ -355,7 +360,7 @@ impl Policy {
 
     /// Returns the user's first grant that allows the request or, if none does, the errors for missing roles.
     pub(crate) fn decide(&self, user: &User, info: &RequestInfo) -> Result<&Grant, Vec<String>> {
-        let namespace = if info.is_resource { info.namespace.as_str() } else { "" };
+        let namespace = namespace_of(info);
         let asked = Asked::new(info);
         let mut missing = Vec::new();
         // Many grants may name the same role, which is searched only once.
@@ -373,6 +378,29 @@ impl Policy {
         }
         Err(missing)
     }
+
+    /// Returns all of the user's grants that allow the request.
+    pub(super) fn allowing<'a>(&'a self, user: &'a User, info: &'a RequestInfo) -> impl Iterator<Item = &'a Grant> {
+        let asked = Asked::new(info);
+        let mut searched = BTreeMap::new();
+        self.grants(user, namespace_of(info)).filter(move |grant| {
+            let Some(role) = &self.roles.at(grant.role).role else { return false };
+            role.may_allow(&asked) && *searched.entry(grant.role).or_insert_with(|| role.allows(&asked))
+        })
+    }
+}
+
+/// Returns the namespace whose role bindings apply to a request, or an empty string if none do.
+pub(super) fn namespace_of(info: &RequestInfo) -> &str {
+    if info.is_resource { info.namespace.as_str() } else { "" }
+}
+
+/// Returns whether a binding of a namespace names a user, or one of the user's groups.
+pub(super) fn is_subject(user: &User, binding: &Value, namespace: &str) -> bool {
+    subjects_of(binding, namespace).any(|(subject, _)| match subject {
+        Subject::User(name) => name == user.name,
+        Subject::Group(name) => user.in_group(&name),
+    })
 }
 
 /// The distinct subjects of a binding of a namespace, and how reasons show each.
