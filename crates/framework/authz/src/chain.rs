@@ -38,6 +38,8 @@ pub struct Authorizers {
     pub node: Arc<dyn Authorizer>,
     /// The RBAC authorizer.
     pub rbac: Arc<dyn Authorizer>,
+    /// Receives each chain that is built, without RBAC.
+    pub without_rbac: Arc<ArcSwap<SystemMasters>>,
     /// The ABAC authorizer, if there are policies.
     pub abac: Option<Arc<Abac>>,
     /// The dialer for webhooks; `None` uses the default.
@@ -52,11 +54,20 @@ impl Authorizers {
     /// # Errors
     /// A kubeconfig file is invalid.
     pub fn build(&self, configured: &[AuthorizerConfig]) -> Result<SystemMasters, AuthorizersError> {
-        let built = configured.iter().map(|one| {
-            let decisions = self.metrics.decisions(one.of_type.name(), &one.name);
-            Ok(Arc::new(Counted { authorizer: self.one(one)?, decisions }) as Arc<dyn Authorizer>)
-        });
-        built.collect::<Result<_, AuthorizersError>>().map(SystemMasters)
+        let mut all: Vec<Arc<dyn Authorizer>> = Vec::new();
+        let mut without_rbac = Vec::new();
+        for one in configured {
+            let authorizer = self.one(one)?;
+            if one.of_type != AuthorizerType::Rbac {
+                without_rbac.push(authorizer.clone());
+            }
+            all.push(Arc::new(Counted {
+                authorizer,
+                decisions: self.metrics.decisions(one.of_type.name(), &one.name),
+            }));
+        }
+        self.without_rbac.store(Arc::new(SystemMasters(without_rbac)));
+        Ok(SystemMasters(all))
     }
 
     fn one(&self, configured: &AuthorizerConfig) -> Result<Arc<dyn Authorizer>, AuthorizersError> {
@@ -166,6 +177,7 @@ mod tests {
             dial: None,
             node: Arc::new(Mode::AlwaysDeny),
             rbac: Arc::new(Mode::AlwaysDeny),
+            without_rbac: Arc::new(ArcSwap::from_pointee(SystemMasters(Vec::new()))),
             abac: None,
             metrics: AuthorizerMetrics::new(&Registry::new()),
         }

@@ -10,8 +10,8 @@ use auth::{
     Authorizer,
     reload::{Followed, ReloadError, ReloadMetrics},
 };
-use authz::{Abac, AuthorizerMetrics, Authorizers, AuthorizersError, ReloadableAuthorizer};
-use generic_server::config_files;
+use authz::{Abac, AuthorizerMetrics, Authorizers, AuthorizersError, ReloadableAuthorizer, config::AuthorizerType};
+use generic_server::{access_history, config_files};
 use kube_core::{groups::rbac::Rbac, node_authorizer::NodeAuthorizer};
 use outbound::egress::Network;
 use tokio_util::sync::CancellationToken;
@@ -27,9 +27,13 @@ pub(super) fn authorizer(
 ) -> Result<Arc<dyn Authorizer>> {
     let (authorization, registry, cancel) = (&config.authorization, metrics.registry(), lifecycle.stopped_listening());
     let policies = |path| environment.step(abac(path).context("--authorization-policy-file"));
+    if !environment.is_dry_run() && authorization.authorizers.iter().any(|one| one.of_type == AuthorizerType::Rbac) {
+        access_history::set(Arc::<Rbac>::downgrade(rbac));
+    }
     let authorizers = Authorizers {
         node: nodes.clone(),
         rbac: rbac.clone(),
+        without_rbac: rbac.other_authorizers().clone(),
         abac: authorization.policies.as_deref().map(policies).transpose()?.map(Option::unwrap_or_default),
         dial: egress.to(Network::ControlPlane).cloned(),
         metrics: AuthorizerMetrics::new(registry),
