@@ -5,7 +5,7 @@
 .PHONY: compare agreement crd-releases bench-crd-changes simulation simulation-short ownership ownership-short interop
 .PHONY: status-page bench-status recordings bench-bounds bench-serial bench-cluster bench-patches bench-proxy
 .PHONY: trial trial-short bench-neighbors safeguards safeguards-short
-.PHONY: flag-changes keys swap swap-short harnesses-short programs full-disks
+.PHONY: flag-changes keys swap swap-short harnesses-short programs full-disks memory-bound memory-bound-short
 .PHONY: bench-scale bench-standalone bench-simulation bench-validate bench-versions instructions allocations metrics
 
 CHAOS = PYTHONPATH=integration-tests python3 -B
@@ -17,7 +17,7 @@ BUILD_BENCH = tools/tuned cargo build --release -p kube-apiserver -p bench --bin
 harnesses-short:
 	@$(MAKE) --no-print-directory --keep-going --jobs=3 --output-sync \
 		recordings differential-short lifecycle-short chaos-short aggregation-short simulation-short ownership-short \
-		trial-short survival-short safeguards-short metrics swap-short programs full-disks
+		trial-short survival-short safeguards-short metrics swap-short programs full-disks memory-bound-short
 
 # Installs each result of `make dist` outside the checkout, and runs the README's tour on it. Needs root and Debian.
 dist-check: deps
@@ -74,6 +74,20 @@ full-disks:
 	@if [ -w /dev/loop-control ] && command -v mkfs.ext4 >/dev/null; then \
 	    unshare --mount cargo test --workspace --test suite --test integration -- --ignored full::ext4; \
 	else echo "SKIPPED: the full store on ext4, which needs root, a loop device and mkfs.ext4"; fi
+
+# Fills a server under a memory limit, and then updates, changes a CRD, restores, undeletes and restarts in generated orders.
+# Needs root and cgroup v1. SERVER names a binary to use instead of a release build. ARGS=--help lists the options.
+memory-bound: SEEDS = 1-40
+memory-bound:
+	$(if $(SERVER),,tools/tuned cargo build --release)
+	$(CHAOS) -m faults.memory "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" --directory="$(TARGET)/tmp" --seeds=$(SEEDS) $(ARGS)
+
+# Runs one seed of `make memory-bound` on the debug build, with each step once.
+memory-bound-short:
+	$(if $(SERVER),,$(BUILD_DEBUG))
+	@if [ -w /sys/fs/cgroup/memory/cgroup.procs ]; then \
+	    $(CHAOS) -m faults.memory "$(or $(SERVER),$(TARGET)/debug/kube-apiserver)" --directory="$(TARGET)/tmp" --seeds=1 --rounds=1; \
+	else echo "SKIPPED: the server under a memory limit, which needs root and cgroup v1"; fi
 
 # Runs control planes under load and faults (docs/guides/high-availability.md). A seed takes about a minute. SERVER names a
 # binary to use instead of a release build.

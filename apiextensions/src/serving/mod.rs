@@ -30,7 +30,7 @@ pub use inspect::{Inspection, inspect};
 pub(crate) use inspect::{idle_lister, unserved_rows, unserved_webhook};
 pub use metrics::ConversionMetrics;
 use registry::{Backing, Lister, Registry, Resolver, admission::Admission, resource::Resource};
-use storage::cache::Object;
+use storage::cache::{CacheLineage, Object};
 pub(crate) use tables::Tables;
 
 use self::{generation::ServedGeneration, schemas::Schemas, webhook::Webhook};
@@ -65,6 +65,8 @@ pub(crate) struct Served {
     schemas: Arc<Schemas>,
     generation: Arc<ServedGeneration>,
     creates: Arc<CreateGate>,
+    /// The caches of all its specs.
+    lineage: Arc<CacheLineage>,
     names: Names,
     terminating: bool,
     visibility: Visibility,
@@ -106,6 +108,8 @@ impl Served {
         let lister = Lister::of_schemas(stored.clone(), &rows, &schemas.fingerprint(), &dependencies.backing);
         let generation = ServedGeneration::new(crd, &schemas, &lister, dependencies);
         lister.set_generation(generation.clone());
+        let lineage = previous.map(|previous| previous.lineage.clone()).unwrap_or_default();
+        lister.set_lineage(lineage.clone());
         if let Some(previous) = previous {
             previous.generation.replaced.cancel();
             previous.registry.mark_outdated();
@@ -121,6 +125,7 @@ impl Served {
             schemas,
             generation,
             creates,
+            lineage,
             names,
             terminating,
             visibility: visibility(view),

@@ -170,7 +170,7 @@ fn check_room(store: &str, full: Option<String>, memory: Option<StoreMemory>, re
         && used as f64 > MEMORY_SHARE * bound as f64
     {
         let (used, bound, limit) = (size(used), size(bound), size(limit));
-        let message = format!("The server uses {used} of memory, and refuses creates at {bound} of its {limit}.");
+        let message = format!("The server needs {used} of memory, and refuses creates at {bound} of its {limit}.");
         let step = "Delete objects that you do not need, or raise the server's memory limit.";
         report.add(Problem::new("StoreMemory", store, message, step));
     }

@@ -26,7 +26,9 @@ use histograms::owned::Owner;
 use parking_lot::Mutex;
 use storage::{
     Error as StoreError, KeyValue, Memory, Range, RangeResult, Store,
-    cache::{Cache, CacheEntry, CacheError, CacheOptions, Decode as _, DecodeError, Object, ReadAt, Snapshot},
+    cache::{
+        Cache, CacheEntry, CacheError, CacheLineage, CacheOptions, Decode as _, DecodeError, Object, ReadAt, Snapshot,
+    },
 };
 
 use super::{
@@ -58,6 +60,9 @@ pub struct Lister {
     pub(super) conversion_calls: Arc<ConversionCalls>,
     /// See [`Lister::is_outdated`].
     is_outdated: AtomicBool,
+    is_stopped: AtomicBool,
+    /// See [`Lister::set_lineage`].
+    lineage: OnceLock<Arc<CacheLineage>>,
     pub(super) expiry: OnceLock<Expiry>,
     /// Keeps the store's series until the lister is stopped. An old copy of a resource table may hold it for much longer.
     series: Mutex<Option<Owner>>,
@@ -122,6 +127,8 @@ impl Lister {
             versions: if versions.len() > 1 { versions } else { Vec::new() },
             conversion_calls: Arc::default(),
             is_outdated: AtomicBool::new(false),
+            is_stopped: AtomicBool::new(false),
+            lineage: OnceLock::new(),
             expiry: OnceLock::new(),
             backend: Arc::new(Stored),
         })
@@ -150,6 +157,8 @@ impl Lister {
             versions: if versions.len() > 1 { versions.to_vec() } else { Vec::new() },
             conversion_calls: Arc::default(),
             is_outdated: AtomicBool::new(false),
+            is_stopped: AtomicBool::new(false),
+            lineage: OnceLock::new(),
             expiry: OnceLock::new(),
             series: Mutex::default(),
             backend: Arc::new(Adapter(external)),
@@ -168,6 +177,8 @@ impl Lister {
             versions: self.versions.clone(),
             conversion_calls: Arc::default(),
             is_outdated: AtomicBool::new(false),
+            is_stopped: AtomicBool::new(false),
+            lineage: OnceLock::new(),
             expiry: OnceLock::new(),
             series: Mutex::default(),
             backend: Arc::new(Adapter(external)),
@@ -201,22 +212,43 @@ impl Lister {
 
     /// Returns the watch cache, for reads.
     pub fn cache(&self) -> &Arc<Cache> {
-        self.cache.get_or_init(|| {
-            let indexed = self.indexed_fields();
-            let mut options = CacheOptions { namespaced: self.row.namespaced, indexed, ..CacheOptions::default() };
-            // Each call to a Service looks up its slices by their label.
-            if self.row.group == "discovery.k8s.io" {
-                options.labels_from = 0;
-            }
-            let cache = Cache::start(self.store.clone(), self.prefix.to_string(), self.form.clone(), options);
-            if self.settings().features.enabled(FeatureGate::ConcurrentWatchObjectDecode) {
-                cache.decode_concurrently();
-            }
-            if self.settings().features.enabled(FeatureGate::DetectCacheInconsistency) {
-                cache.detect_inconsistency();
-            }
-            cache
-        })
+        if let Some(cache) = self.cache.get() {
+            return cache;
+        }
+        let cache = self.cache.get_or_init(|| self.start_cache());
+        // Nothing would stop a cache that a late request starts.
+        if self.is_stopped.load(SeqCst) {
+            cache.stop();
+        }
+        cache
+    }
+
+    fn start_cache(&self) -> Arc<Cache> {
+        let mut options = CacheOptions {
+            namespaced: self.row.namespaced,
+            indexed: self.indexed_fields(),
+            lineage: self.lineage.get().cloned(),
+            ..CacheOptions::default()
+        };
+        // Each call to a Service looks up its slices by their label.
+        if self.row.group == "discovery.k8s.io" {
+            options.labels_from = 0;
+        }
+
+        let cache = Cache::start(self.store.clone(), self.prefix.to_string(), self.form.clone(), options);
+        if self.settings().features.enabled(FeatureGate::ConcurrentWatchObjectDecode) {
+            cache.decode_concurrently();
+        }
+        if self.settings().features.enabled(FeatureGate::DetectCacheInconsistency) {
+            cache.detect_inconsistency();
+        }
+        cache
+    }
+
+    /// Relates the cache to those of the listers that this one replaces, and that will replace it. Call it before the
+    /// cache starts. The first call counts.
+    pub fn set_lineage(&self, lineage: Arc<CacheLineage>) {
+        self.lineage.get_or_init(|| lineage);
     }
 
     /// Reads up to `limit` stored values from the key `start` on, decrypted and bypassing the cache. Large values end
@@ -306,6 +338,7 @@ impl Lister {
     /// Stops the cache and its watches, when the resource is removed or its registry is replaced.
     pub fn stop(&self) {
         self.mark_outdated();
+        self.is_stopped.store(true, SeqCst);
         *self.series.lock() = None;
         if let Some(cache) = self.cache.get() {
             cache.stop();

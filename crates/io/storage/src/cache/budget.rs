@@ -22,6 +22,8 @@ pub(super) static LISTS: LazyLock<Budget> = LazyLock::new(|| Budget::new(capacit
 const LIST_BYTES: usize = 64 << 20;
 /// For the trees of all retained past snapshots.
 pub(super) static SNAPSHOTS: LazyLock<Budget> = LazyLock::new(|| Budget::new(capacity::by_memory(64 << 20)));
+/// For the caches that load while the ones that they replace still run.
+pub(super) static SECOND_COPIES: LazyLock<Budget> = LazyLock::new(|| Budget::new(within_limit(usize::MAX, 16)));
 /// What a share may always hold, in bytes, so that its watchers make progress.
 pub(super) const GUARANTEED: usize = 256 << 10;
 
@@ -52,7 +54,7 @@ pub(super) struct Budget {
 }
 
 impl Budget {
-    const fn new(limit: usize) -> Self {
+    pub(super) const fn new(limit: usize) -> Self {
         Budget { limit, used: AtomicUsize::new(0), large: AtomicUsize::new(0) }
     }
 

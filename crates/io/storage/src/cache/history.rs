@@ -196,6 +196,9 @@ async fn read_chunk(store: &dyn Store, shared: &Arc<Shared>, after: Revision) ->
         if is_doubtful && shared.latest().range("", None).any(is_missed) {
             return None;
         }
+        if shared.latest().is_freed() {
+            return None;
+        }
         let changes = changes_of(&shared, events)?;
         Some(Chunk::new(after, upto, epoch, changes, shared.options.indexed.clone(), memory))
     });

@@ -24,6 +24,7 @@ mod follow;
 mod history;
 mod index;
 mod key_scan;
+mod lineage;
 mod listing;
 mod metrics;
 mod object;
@@ -49,7 +50,7 @@ mod interleavings;
 #[cfg(test)]
 mod tests;
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 pub use budget::memory_by_part;
 pub use change::{Change, EventType, Everything, Filter, WatchEvent};
@@ -57,6 +58,7 @@ pub use converted::Converted;
 pub use encodings::FormId;
 pub use follow::{Followed, Follower};
 pub use index::Term;
+pub use lineage::CacheLineage;
 pub use listing::Listing;
 pub use metrics::{FoundBy, Histogram, Initializations, Latencies, Metrics, Waits};
 pub use object::{Broken, CacheEntry, Decode, DecodeError, Decoded, Object, Previous};
@@ -88,6 +90,8 @@ pub struct CacheOptions {
     pub bookmark_every: Duration,
     /// The total budget for alternate forms of objects, in bytes.
     pub form_bytes: usize,
+    /// The other caches of the same resource, if one replaces another while the server runs.
+    pub lineage: Option<Arc<CacheLineage>>,
 }
 
 impl Default for CacheOptions {
@@ -101,6 +105,7 @@ impl Default for CacheOptions {
             patience: Duration::from_secs(3),
             bookmark_every: Duration::from_secs(60),
             form_bytes: platform::capacity::by_memory(16 << 20),
+            lineage: None,
         }
     }
 }

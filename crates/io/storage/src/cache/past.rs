@@ -76,6 +76,12 @@ impl PastSnapshots {
         expired
     }
 
+    /// Frees all snapshots.
+    pub(super) fn clear(&self) {
+        let all = std::mem::take(&mut *self.oldest_first.lock());
+        drop(all);
+    }
+
     fn is_empty(&self) -> bool {
         self.oldest_first.lock().is_empty()
     }

@@ -84,6 +84,11 @@ impl CacheError {
     }
 }
 
+/// Fails if a snapshot was taken after its cache had been stopped, since it would show every object as absent.
+pub(super) fn unless_freed(snapshot: Snapshot) -> Result<Snapshot, CacheError> {
+    if snapshot.is_freed() { Err(CacheError::Stopped) } else { Ok(snapshot) }
+}
+
 /// The watch cache of one resource. [`Cache::stop`] ends its feed and its watchers. Dropping it does too, but watchers
 /// keep it alive.
 #[derive(boxed::ThreadSafe)]
@@ -127,10 +132,14 @@ impl Cache {
         &self.shared.prefix
     }
 
-    /// Stops the feed and all watchers, and fails future reads.
+    /// Stops the feed and all watchers, frees the objects, and fails future reads.
     pub fn stop(&self) {
         self.keeper.abort();
+        if let Some(lineage) = &self.shared.options.lineage {
+            lineage.note_stop(&self.shared);
+        }
         self.shared.stop();
+        self.shared.free();
     }
 
     /// Returns the revision up to which the cache is complete.
@@ -140,8 +149,9 @@ impl Cache {
     }
 
     /// Returns a snapshot; see [`ReadAt`]. Waits (at most [`CacheOptions::patience`]) only if the cache is behind or
-    /// not ready. If it is still not ready, reads from the store, since only watches require the cache. If it
-    /// still lags behind a store that [answers progress requests](Store::answers_progress), the latest state is
+    /// not ready. If it is still not ready, reads from the store, since only watches require the cache; but a load from
+    /// a local store is awaited to its end. If the cache still lags behind a store that
+    /// [answers progress requests](Store::answers_progress), the latest state is
     /// [`CacheError::TooLarge`].
     pub async fn read(&self, at: ReadAt) -> Result<Snapshot, CacheError> {
         self.join_parts(self.read_for(at, None).await?).await
@@ -212,12 +222,20 @@ impl Cache {
         listed: Option<Listed<'_>>,
         from_store: &mut bool,
     ) -> Result<Listing, CacheError> {
-        match self.read_slowly(at, listed, from_store).await {
-            Err(CacheError::NotReady) => {
-                *from_store = true;
-                self.read_unready(at, listed).await
+        loop {
+            match self.read_slowly(at, listed, from_store).await {
+                Err(CacheError::NotReady) => {}
+                Ok(listing) if listing.part().is_freed() => return Err(CacheError::Stopped),
+                done => return done,
             }
-            done => done,
+
+            let mut is_awaited = self.shared.lists_await_load.subscribe();
+            if listed.is_some_and(|listed| listed.is_one_key) || !*is_awaited.borrow() {
+                *from_store = true;
+                return self.read_unready(at, listed).await;
+            }
+            // The sender is a field of the cache, so the wait does not fail.
+            let _ = is_awaited.wait_for(|is_awaited| !is_awaited).await;
         }
     }
 
@@ -225,19 +243,20 @@ impl Cache {
     pub(super) async fn read_cached(&self, at: ReadAt) -> Result<Snapshot, CacheError> {
         match self.at_once(at)? {
             Some(snapshot) => Ok(snapshot),
-            None => self.join_parts(self.read_slowly(at, None, &mut false).await?).await,
+            None => unless_freed(self.join_parts(self.read_slowly(at, None, &mut false).await?).await?),
         }
     }
 
     /// Runs the fast path of [`Cache::read`], for state that is already cached.
     fn at_once(&self, at: ReadAt) -> Result<Option<Snapshot>, CacheError> {
-        Ok(match (self.phase(), at) {
+        let cached = match (self.phase(), at) {
             (Phase::Stopped, _) => return Err(CacheError::Stopped),
             (Phase::Starting, _) | (_, ReadAt::Exact(_)) => None,
             (_, ReadAt::Any) => Some(self.latest()),
             (_, ReadAt::NotOlderThan(revision)) => (self.revision() >= revision).then(|| self.latest()),
             (_, ReadAt::Latest) => self.delivered().map(|delivered| self.known(Some(delivered))),
-        })
+        };
+        cached.map(unless_freed).transpose()
     }
 
     /// Records a served client list: the lookup method and the numbers of objects examined and returned.
@@ -270,8 +289,11 @@ impl Cache {
             if !rereads && self.is_live() && self.has(self.asking.seen()) && self.store.guarantees().current_revisions {
                 match self.asking.revision_or_key(&*self.store, Some(key)).await? {
                     Asked::Own(found, revision) => return Ok((found.map(|kv| self.entry_of(kv)), revision)),
-                    Asked::Shared(revision) if self.has(revision) => {
-                        return Ok((self.latest().get(key).cloned(), Revision::MAX));
+                    Asked::Shared(revision)
+                        if self.has(revision)
+                            && let Ok(cached) = unless_freed(self.latest()) =>
+                    {
+                        return Ok((cached.get(key).cloned(), Revision::MAX));
                     }
                     Asked::Shared(_) => {}
                 }
@@ -457,6 +479,10 @@ impl Cache {
             undo()
         };
         self.shared.past.insert(snapshot.clone(), epoch, undone);
+        // Nothing expires the snapshots of a cache that was stopped meanwhile.
+        if self.phase() == Phase::Stopped {
+            self.shared.past.clear();
+        }
         Ok(Some(snapshot))
     }
 

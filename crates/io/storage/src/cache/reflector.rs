@@ -1,6 +1,6 @@
 //! Keeps a cache in sync: lists, watches, and restarts when the watch ends.
 
-use std::{sync::Arc, time::Duration};
+use std::{mem::DropGuard, sync::Arc, time::Duration};
 
 use supervisor::Supervisor;
 use tokio::{
@@ -142,7 +142,19 @@ async fn round(
     listed: &mut bool,
     watch: &mut Option<Watch>,
 ) -> Error {
+    let mut awaited_load = None;
     if !*listed {
+        shared.lists_await_load.send_replace(true);
+        awaited_load = Some(DropGuard::new(&shared.lists_await_load, |awaited| _ = awaited.send_replace(false)));
+        let is_postponed = match &shared.options.lineage {
+            Some(lineage) => lineage.wait_for_room(shared).await,
+            None => false,
+        };
+        // A remote store may never finish this list, while another of its members would answer a client's.
+        if !is_postponed && store.delivered_revision().is_none() {
+            awaited_load = None;
+        }
+
         shared.counters.lists.add(1);
         let begun = Instant::now();
         let found = list(store, shared).await;
@@ -166,6 +178,7 @@ async fn round(
         Ok(opened) => {
             *watch = Some(opened);
             feed.attach();
+            drop(awaited_load);
             tokio::select! {
                 error = feed.closed() => error,
                 never = consistency::verify_start(store, shared, epoch) => match never {},

@@ -25,6 +25,8 @@ pub(super) struct Tree {
     broken: usize,
     /// Bytes of JSON in `objects`.
     bytes: usize,
+    /// Whether it stands in for the objects of a stopped cache. They are unknown, not absent.
+    is_freed: bool,
 }
 
 impl Tree {
@@ -132,6 +134,17 @@ pub struct Snapshot {
 impl Snapshot {
     pub(super) fn new(revision: Revision, tree: Arc<Tree>) -> Self {
         Snapshot { revision, tree }
+    }
+
+    /// Returns what a stopped cache holds in place of its objects.
+    pub(super) fn freed(revision: Revision) -> Self {
+        Snapshot { revision, tree: Arc::new(Tree { is_freed: true, ..Tree::default() }) }
+    }
+
+    /// Returns whether the cache was stopped before this snapshot was taken. A read can check the cache's phase just
+    /// before a stop, so it must also check its result.
+    pub(super) fn is_freed(&self) -> bool {
+        self.tree.is_freed
     }
 
     /// Advances to `revision`. The tree is modified in place unless it is shared.

@@ -2,7 +2,7 @@
 
 use super::{
     object::CacheEntry,
-    reader::{Cache, CacheError},
+    reader::{Cache, CacheError, unless_freed},
     snapshot::Snapshot,
     sync::Ordering,
     writer::Phase,
@@ -51,7 +51,7 @@ impl Cache {
         match self.phase() {
             Phase::Starting => Err(CacheError::NotReady),
             Phase::Stopped => Err(CacheError::Stopped),
-            Phase::Live | Phase::Detached => Ok(self.known(self.delivered())),
+            Phase::Live | Phase::Detached => unless_freed(self.known(self.delivered())),
         }
     }
 
@@ -71,8 +71,8 @@ impl Cache {
         self.delivered().is_some()
     }
 
-    /// Returns the latest snapshot, with no freshness guarantee. It is empty until the cache is ready, so prefer
-    /// [`Cache::synced`].
+    /// Returns the latest snapshot, with no freshness guarantee. It is empty until the cache is ready, and once it
+    /// is stopped, so prefer [`Cache::synced`].
     pub fn latest(&self) -> Snapshot {
         self.peek_all().0
     }

@@ -76,6 +76,8 @@ pub(super) struct Shared {
     /// Notified when `latest` advances. Only reads waiting for a revision listen.
     pub(super) fresh: Notify,
     pub(super) phase: watch::Sender<Phase>,
+    /// Whether lists wait for the load in progress, instead of reading a second copy of the objects from the store.
+    pub(super) lists_await_load: watch::Sender<bool>,
     pub(super) forms: FormBudget,
     pub(super) backlog: Backlog,
     pub(super) counters: Counters,
@@ -105,6 +107,7 @@ impl Shared {
             past: PastSnapshots::default(),
             fresh: Notify::new(),
             phase: watch::Sender::new(Phase::Starting),
+            lists_await_load: watch::Sender::new(false),
             forms: FormBudget::new(options.form_bytes),
             backlog: Backlog::default(),
             counters: Counters::default(),
@@ -181,6 +184,12 @@ impl Shared {
         // The bulk wakeup task no longer runs.
         self.wake_now(&self.window.reset(Revision::MAX));
         self.wake_now(&std::mem::take(&mut *self.to_wake.lock()));
+    }
+
+    /// Frees the objects of a stopped cache, which an old resource table or a paused watch may hold for long.
+    pub(super) fn free(&self) {
+        self.publish(Snapshot::freed(self.revision()));
+        self.past.clear();
     }
 
     /// Decodes a stored value. An undecodable value becomes a broken entry.

@@ -7,7 +7,7 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
-use super::format::Record;
+use super::{estimate::MemoryEstimator, format::Record};
 pub(crate) use crate::key_groups::Size;
 use crate::{
     Error, Revision,
@@ -43,8 +43,6 @@ struct Versions {
     older: Vec<Version>,
     /// The bytes of the last version's record and value, or 0 if it is a deletion.
     bytes: u32,
-    /// Whether a watch or a write has covered the key since the start, so that a cache has it.
-    is_cached: bool,
 }
 
 impl Size {
@@ -91,9 +89,11 @@ pub(crate) struct Index {
     pub(crate) gaps: Vec<Range<Revision>>,
     /// Bytes of all records and values that the store holds.
     pub(crate) stored: u64,
-    /// The current keys, and those of them that no cache has loaded.
+    /// The current keys.
     pub(crate) current: Size,
-    pub(crate) uncached: Size,
+    /// The memory that their objects would take uncompressed, in bytes.
+    pub(crate) estimated_memory: u64,
+    estimator: MemoryEstimator,
     /// Unset until somebody asks for them.
     groups: OnceLock<Arc<KeyGroups>>,
 }
@@ -109,7 +109,8 @@ impl Index {
             gaps: Vec::new(),
             stored: 0,
             current: Size::default(),
-            uncached: Size::default(),
+            estimated_memory: 0,
+            estimator: MemoryEstimator::default(),
             groups: OnceLock::new(),
         }
     }
@@ -125,6 +126,7 @@ impl Index {
         let bytes = u32::try_from(Size::of(record).bytes).unwrap_or(u32::MAX);
         let size = Size { keys: last.exists().into(), bytes: bytes.into() };
         self.current.add(size);
+        self.estimated_memory += self.estimator.memory_of(&key, size);
         let known = self.keys.get_mut(&*key);
         if let Some(groups) = self.groups.get() {
             groups.replace(&key, known.as_deref().map(Versions::size).unwrap_or_default(), size);
@@ -132,7 +134,7 @@ impl Index {
         match known {
             Some(versions) => {
                 self.current.remove(versions.size());
-                self.uncached.remove(versions.cache());
+                self.estimated_memory -= self.estimator.memory_of(&key, versions.size());
                 versions.bytes = bytes;
                 let before = std::mem::replace(&mut versions.last, last);
                 // Most keys have one earlier version at a time, and a vector would make room for four.
@@ -141,7 +143,7 @@ impl Index {
                 self.garbage.push_back(Garbage::new(revision, before.revision, key.clone()));
             }
             None => {
-                self.keys.insert(key.clone(), Versions { last, older: Vec::new(), bytes, is_cached: true });
+                self.keys.insert(key.clone(), Versions { last, older: Vec::new(), bytes });
             }
         }
         if record.delete {
@@ -183,18 +185,15 @@ impl Index {
         (self.garbage.len() * Garbage::BYTES) as u64
     }
 
-    /// Records that no cache has loaded any key, as at a start.
-    pub(crate) fn mark_uncached(&mut self) {
-        self.keys.values_mut().for_each(|versions| versions.is_cached = false);
-        self.uncached = self.current;
+    /// Estimates the memory of all keys anew, and of later writes, in this way.
+    pub(crate) fn set_estimator(&mut self, estimator: MemoryEstimator) {
+        self.estimated_memory = self.keys.iter().map(|(key, versions)| estimator.memory_of(key, versions.size())).sum();
+        self.estimator = estimator;
     }
 
-    /// Records that a cache has loaded the keys with `prefix`.
-    pub(crate) fn mark_cached(&mut self, prefix: &str) {
-        let from = self.keys.range_mut::<str, _>((Bound::Included(prefix), Bound::Unbounded));
-        for (_, versions) in from.take_while(|(key, _)| key.starts_with(prefix)) {
-            self.uncached.remove(versions.cache());
-        }
+    /// Returns the estimated memory of an object with this key and size, in bytes.
+    pub(crate) fn memory_of(&self, key: &str, size: Size) -> u64 {
+        self.estimator.memory_of(key, size)
     }
 
     /// Returns the shared copy of an indexed key.
@@ -346,11 +345,6 @@ fn is_roomy(used: usize, room: usize) -> bool {
 impl Versions {
     fn size(&self) -> Size {
         Size { keys: self.last.exists().into(), bytes: self.bytes.into() }
-    }
-
-    /// Marks the key as cached, and returns its size if it was not.
-    fn cache(&mut self) -> Size {
-        if std::mem::replace(&mut self.is_cached, true) { Size::default() } else { self.size() }
     }
 
     fn at(&self, at: Revision) -> Option<Version> {

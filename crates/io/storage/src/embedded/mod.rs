@@ -17,6 +17,7 @@ mod delivery;
 mod disk;
 mod disk_space;
 mod engine_file;
+mod estimate;
 mod files;
 mod format;
 mod frame;
@@ -79,6 +80,7 @@ use self::{
     clock::Clock,
     data_dir::{DATABASE, Folder, Opened},
     delivery::Deliveries,
+    estimate::MemoryEstimator,
     memtable::Memtable,
     queue::Queue,
     request::Request,
@@ -143,6 +145,8 @@ pub struct EmbeddedOptions {
     pub files: Arc<dyn FileSystem>,
     /// Measures the process, if it caches every value. The store then refuses to outgrow the memory limit.
     pub memory: Option<fn() -> Option<ProcessMemory>>,
+    /// The prefix of the keys whose values are schemas, which take many times their size in memory.
+    pub schema_prefix: Option<String>,
     /// Whether a continuous backup will call [`Embedded::read_log`]. A full store then keeps its history until it has.
     pub is_shipped: bool,
 }
@@ -161,6 +165,7 @@ impl Default for EmbeddedOptions {
             key_prefix: String::new(),
             files: Arc::new(LocalFiles),
             memory: None,
+            schema_prefix: None,
             is_shipped: false,
         }
     }
@@ -230,11 +235,10 @@ impl Embedded {
         }
         let revision = loaded.index.revision.max(known).max(found.floor);
         loaded.index.revision = revision;
-        if options.memory.is_some() {
-            loaded.index.mark_uncached();
-        }
+        let estimator = MemoryEstimator { schema_prefix: options.schema_prefix.as_deref().map(Arc::from) };
+        loaded.index.set_estimator(estimator.clone());
         let corrections = skew::correct(&mut loaded, &database, &memtable, &clock)?;
-        let room = Room::new(&folder.dir, if options.is_shipped { loaded.index.oldest } else { 0 });
+        let room = Room::new(&folder.dir, estimator, if options.is_shipped { loaded.index.oldest } else { 0 });
         let shared = Arc::new(Shared {
             scrubs_forks: AtomicBool::new(false),
             damage: Arc::default(),

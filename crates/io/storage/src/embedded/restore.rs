@@ -7,17 +7,18 @@ use tokio::sync::oneshot;
 
 pub(crate) use super::snapshot::Content;
 use super::{
-    Embedded,
+    Embedded, Shared,
     batch::{Batch, Planned},
     blocking,
     format::Lifetime,
-    index::IndexedKey,
+    index::{IndexedKey, Size},
     memtable::Entry,
     request::Request,
+    room::NEGLIGIBLE_MEMORY,
     snapshot::{Row, Saved, Tables, check_prefix, warn_of_damage},
     writer::Writer,
 };
-use crate::Error;
+use crate::{Error, growth::Demand};
 
 /// The number of keys that a restore changed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -32,8 +33,9 @@ pub struct Restored {
 ///
 /// Writes each differing key at its own revision, in one commit that is atomic across crashes. Other writes are ordered
 /// before or after it, and every watch sees the changes. Keys with a TTL are restored with their remaining time, and
-/// damaged values as damaged. Fails with [`Error::Corrupt`] for a corrupt snapshot, or with the store's write errors,
-/// and then changes nothing.
+/// damaged values as damaged. Fails with [`Error::Corrupt`] for a corrupt snapshot, with [`Error::NoSpace`] if the
+/// differing values do not fit into the memory beside the current ones, or with the store's other write errors, and then
+/// changes nothing.
 ///
 /// Interrupts every [`RestoreHold`](crate::RestoreHold), and waits until they are dropped.
 #[boxed::future]
@@ -62,6 +64,9 @@ impl Writer {
         if batch.planned.is_empty() {
             return Ok(());
         }
+        let values = batch.planned.iter().filter_map(|Planned { entry, .. }| Some((&entry.key, entry.value.as_ref()?)));
+        self.shared
+            .check_room_to_deliver(values.map(|(key, (value, _))| self.shared.memory_to_deliver(key, value)).sum())?;
         self.shared.stamp(&mut batch);
         self.admit_whole(&batch)?;
         self.bypass_journal(&batch)?;
@@ -82,6 +87,7 @@ impl Writer {
         let (tables, now) = (Tables::open(self.shared.begin_read()?)?, self.shared.clock.now());
         let deadline = |row: &Row<'_>| row.record.lifetime.map(|lifetime| lifetime.as_of(now).deadline());
         let (mut entries, mut damaged) = (Vec::new(), Vec::new());
+        let mut to_deliver = 0;
         content.each(|key, wanted| {
             if deadline(&wanted).is_some_and(|deadline| deadline <= now) {
                 return Ok(true);
@@ -96,6 +102,10 @@ impl Writer {
                 Some(Err(error)) => return Err(error),
             }
             let (value, sum) = wanted.summed();
+            // The copy takes memory now, and the caches take more while it still exists.
+            self.shared.room.memory.add(value.len() as u64);
+            to_deliver += self.shared.memory_to_deliver(&found.key, value);
+            self.shared.check_room_to_deliver(to_deliver)?;
             let lifetime = deadline(&wanted).map(|deadline| Lifetime { written: now, ttl: deadline - now });
             entries.push(Entry { value: Some((Bytes::copy_from_slice(value), sum)), lifetime, ..delete(found, now) });
             Ok(true)
@@ -112,6 +122,32 @@ impl Writer {
             batch.planned.push(Planned { revision, entry, answer: None });
         }
         Ok((batch, restored))
+    }
+}
+
+impl Shared {
+    /// Returns the memory that the caches take for a restored value, in bytes. What it replaces frees nothing in time,
+    /// since a cache decodes the whole commit before it drops an object.
+    fn memory_to_deliver(&self, key: &str, value: &[u8]) -> u64 {
+        let bytes = value.len() as u64;
+        // Any other value is first decrypted into a copy, or grows as it is converted to JSON.
+        let converted = if value.starts_with(b"{") { 0 } else { bytes };
+        self.room.memory.estimator.memory_of(key, Size { keys: 1, bytes }) + converted
+    }
+
+    /// Fails with [`Error::NoSpace`] unless the process can take so many more bytes. They are needed only briefly, so they
+    /// may draw on the reserve.
+    fn check_room_to_deliver(&self, bytes: u64) -> Result<(), Error> {
+        match self.memory() {
+            Some(sample) if bytes > NEGLIGIBLE_MEMORY && !sample.takes(Demand::Small, bytes) => {
+                Err(Error::NoSpace(format!(
+                    "the objects to bring back do not fit beside the current ones within the server's memory limit of \
+                     {} MiB; delete objects, give the server more memory, or stop it and restore a backup",
+                    sample.report().limit >> 20
+                )))
+            }
+            _ => Ok(()),
+        }
     }
 }
 

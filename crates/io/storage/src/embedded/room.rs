@@ -9,16 +9,20 @@ use super::{
     Shared,
     batch::{Batch, Change, Write},
     disk_space::{self, RESERVE},
+    estimate::MemoryEstimator,
     format::{Lifetime, Record},
     free_pages::FreePages,
     index::{Index, Size},
-    memory_bound::{self, Sample, Sampler},
+    memory_bound::{Sample, Sampler},
 };
 use crate::{
     Error, Expect, Revision, StoreMemory,
     growth::{Demand, Purpose},
     limits::MAX_VALUE,
 };
+
+/// The memory that a restore may take even from a full store, in bytes. It may be the way to empty that.
+pub(crate) const NEGLIGIBLE_MEMORY: u64 = 1 << 20;
 
 /// What the store knows of its room.
 pub(crate) struct Room {
@@ -31,10 +35,10 @@ pub(crate) struct Room {
 }
 
 impl Room {
-    pub(crate) fn new(dir: &Path, shipped: Revision) -> Room {
+    pub(crate) fn new(dir: &Path, estimator: MemoryEstimator, shipped: Revision) -> Room {
         Room {
             pages: FreePages::new(),
-            memory: Sampler::new(dir),
+            memory: Sampler::new(dir, estimator),
             shipped: AtomicU64::new(shipped),
             keeps_history: AtomicBool::new(false),
         }
@@ -56,12 +60,12 @@ impl Need {
     }
 
     /// Returns the most that writes may need, without looking up their keys.
-    pub(crate) fn at_most(writes: &[Write]) -> Need {
+    pub(crate) fn at_most(writes: &[Write], estimator: &MemoryEstimator) -> Need {
         let mut need = Need::growth(0, 0);
         for write in writes {
             each_record(write, |record| {
                 need.disk += disk_space::footprint(record);
-                need.memory += memory_bound::estimate(Size::of(record));
+                need.memory += estimator.memory_of(record.key, Size::of(record));
             });
         }
         need
@@ -80,7 +84,7 @@ impl Need {
         match Demand::of(index.size(&write.key), tally.largest, *purpose) {
             Demand::Essential => tally.need(Demand::Essential),
             // What it replaces may be compressed, and frees little.
-            demand => Need { demand, disk: tally.disk, memory: memory_bound::estimate(tally.after) },
+            demand => Need { demand, disk: tally.disk, memory: tally.memory_after },
         }
     }
 
@@ -97,21 +101,25 @@ impl Need {
 struct Tally {
     before: Size,
     after: Size,
+    memory_before: u64,
+    memory_after: u64,
     largest: u64,
     disk: u64,
 }
 
 impl Tally {
     fn add(&mut self, record: &Record<'_>, index: &Index) {
-        self.before.add(index.size(record.key).map_or(Size::default(), |bytes| Size { keys: 1, bytes }));
+        let before = index.size(record.key).map_or(Size::default(), |bytes| Size { keys: 1, bytes });
+        self.before.add(before);
         self.after.add(Size::of(record));
+        self.memory_before += index.memory_of(record.key, before);
+        self.memory_after += index.memory_of(record.key, Size::of(record));
         self.largest = self.largest.max(record.stored());
         self.disk += disk_space::footprint(record);
     }
 
     fn need(&self, demand: Demand) -> Need {
-        let memory = memory_bound::estimate(self.after).saturating_sub(memory_bound::estimate(self.before));
-        Need { demand, disk: self.disk, memory }
+        Need { demand, disk: self.disk, memory: self.memory_after.saturating_sub(self.memory_before) }
     }
 
     fn of_group(&self) -> Need {
@@ -170,9 +178,14 @@ impl Shared {
             ),
             Shortage::Memory(sample) => {
                 let StoreMemory { bound, limit, .. } = sample.report();
+                let cause = if sample.is_short() {
+                    "the server's memory has reached"
+                } else {
+                    "uncompressed and in use, the objects would exceed"
+                };
                 format!(
-                    "the server's memory has reached the {} MiB that it may fill of its limit of {} MiB; delete \
-                     objects, or give the server more memory",
+                    "{cause} the {} MiB that the server may fill of its memory limit of {} MiB; delete objects, or \
+                     give the server more memory",
                     bound >> 20,
                     limit >> 20
                 )

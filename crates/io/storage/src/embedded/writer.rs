@@ -260,10 +260,6 @@ impl Writer {
             watcher.after = delivered;
         }
         watcher.progress(delivered);
-        // Caches watch once they have loaded. A replay of history, which is done by now, has loaded nothing.
-        if !watcher.sink.is_done() && self.shared.index().uncached.keys > 0 {
-            self.shared.index_mut().mark_cached(&prefix);
-        }
         watchers.add(prefix, watcher);
         Ok(())
     }

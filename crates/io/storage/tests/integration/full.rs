@@ -18,7 +18,6 @@ use platform::memory::ProcessMemory;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng, seq::SliceRandom as _};
 use storage::{
     Error, Expect, Range, Revision, Store,
-    conformance::Recorder,
     embedded::{Embedded, EmbeddedOptions},
     growth::Purpose,
     limits::MAX_LOCAL_VALUE,
@@ -589,19 +588,4 @@ async fn rewrites_of_large_objects_need_memory() {
     checked.grow(0, 0).await.unwrap();
     Purpose::Deletion.of(checked.grow(1, 0)).await.unwrap();
     checked.store.close().await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn objects_count_before_their_cache_loads() {
-    let folder = scratch::folder();
-    let mut checked = Checked::open(folder.path(), EmbeddedOptions::default());
-    assert!(checked.create(&[1_000_000; 20]).await);
-    checked.store.close().await;
-    let limit = || Some(ProcessMemory { limit: 1024 * MIB, resident: 0, heap: Some(0) });
-    let store = Embedded::open(folder.path(), within(limit)).unwrap();
-    let used = || store.status().memory.unwrap().used;
-    let before = used();
-    let _watch = store.watch("/k/", store.revision().await.unwrap(), Recorder::new()).await.unwrap();
-    until(|| used() + 20_000_000 < before).await;
-    store.close().await;
 }

@@ -13,6 +13,7 @@ mod faulty;
 mod full;
 #[path = "../../../../../integration-tests/src/isolation.rs"]
 pub mod isolation;
+mod memory_bound;
 mod model;
 mod restores;
 mod scratch;

@@ -9,6 +9,7 @@ mod feed;
 mod guarantees;
 mod history;
 mod lag;
+mod lineage;
 mod listing;
 mod model;
 mod panics;

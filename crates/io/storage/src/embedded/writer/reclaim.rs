@@ -17,7 +17,7 @@ use crate::{
         free_pages::{KEPT, WORTH_A_TRIM},
         placement::{LARGE, block_size},
         repack::{CHUNK_BYTES, repack},
-        room::{Need, Shortage, each_record},
+        room::{NEGLIGIBLE_MEMORY, Need, Shortage, each_record},
     },
     growth::Demand,
 };
@@ -83,7 +83,7 @@ impl Writer {
             // The reserve must be enough for the journal. A failure is reported through the store's health.
             let _ = self.wait_for_checkpoint();
         }
-        let all = Need::at_most(writes);
+        let all = Need::at_most(writes, &self.shared.room.memory.estimator);
         if self.shared.shortage(all).is_none() {
             return self.shared.room.memory.add(all.memory);
         }
@@ -154,7 +154,11 @@ impl Writer {
 
     /// Fails with [`Error::NoSpace`] if there is no room for a batch that bypasses the journal.
     pub(crate) fn admit_whole(&mut self, batch: &Batch) -> Result<(), Error> {
-        let need = Need::of_batch(batch, &self.shared.index());
+        let mut need = Need::of_batch(batch, &self.shared.index());
+        // Many small objects, or schemas, can take more memory than the larger values that they replace.
+        if self.shared.options.memory.is_some() && need.memory > NEGLIGIBLE_MEMORY {
+            need.demand = Demand::Growth;
+        }
         self.admit(need, Instant::now())
     }
 

@@ -1,0 +1,1 @@
+"""Generated runs of one server under a memory limit that the kernel enforces."""
