@@ -75,6 +75,7 @@ impl Stores {
             from_snapshot: storage.from_snapshot.clone(),
             key_prefix: format!("{}/", storage.prefix.trim_end_matches('/')),
             memory: Some(platform::memory::measure),
+            schema_prefix: Some(format!("{}/{}/", storage.prefix, apiextensions::row().storage_path)),
             is_shipped: config.backups.continuous.is_some(),
             ..embedded::EmbeddedOptions::default()
         };
