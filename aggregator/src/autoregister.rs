@@ -29,7 +29,7 @@ use tokio::{
 use crate::row::GROUP;
 
 /// The label that marks a managed APIService: `onstart` for permanent group versions, `true` for dynamic ones.
-pub(crate) const AUTOMANAGED: &str = "kube-aggregator.kubernetes.io/automanaged";
+const AUTOMANAGED: &str = "kube-aggregator.kubernetes.io/automanaged";
 const BUILT_IN: &str = "onstart";
 const CUSTOM: &str = "true";
 /// The interval at which unfinished work is checked, and a table that reports no changes is compared.
@@ -50,6 +50,11 @@ pub(crate) fn registration(
         async move { cx.cancel_token().run_until_cancelled(local.run(&cx)).await.unwrap_or(Ok(())) }
     });
     task.after("crd-informer-synced").repeated_after_restores(&lister)
+}
+
+/// Returns whether this server manages an APIService. With any other value of the label, such as `false`, a user does.
+pub(crate) fn is_automanaged(service: &Object) -> bool {
+    matches!(service.labels().get(AUTOMANAGED), Some(BUILT_IN | CUSTOM))
 }
 
 /// Parses an APIService name into its group version.
@@ -184,6 +189,9 @@ impl Local {
             spec.make_object().insert("group", group);
         }
         let found = self.cached(&name)?;
+        if found.as_ref().is_some_and(|service| !is_automanaged(service)) {
+            return Ok(());
+        }
         // Detect an up-to-date object without decoding it.
         let as_wanted = |o: &Arc<Object>| scan::field(&o.json(), &["spec"]) == Some(&json::encode(&spec)[..]);
         if found.as_ref().is_some_and(|o| o.labels().get(AUTOMANAGED) == Some(label) && as_wanted(o)) {
@@ -193,10 +201,8 @@ impl Local {
         let Some(found) = found else {
             return self.make(&name, label, spec).await;
         };
-        match found.at(&["metadata", "labels", AUTOMANAGED]).and_then(Value::as_str) {
-            None => return Ok(()), // user-managed
-            Some(found) if found != label && label == BUILT_IN => return Ok(()),
-            Some(_) => {}
+        if label == BUILT_IN && found.str_at(&["metadata", "labels", AUTOMANAGED]) != Some(label) {
+            return Ok(());
         }
         if found.get("spec") != Some(&spec) {
             let edit = |current: &Value| {

@@ -54,6 +54,7 @@ use outbound::{ClientError, Identity};
 pub use peers::PeerOptions;
 use peers::Peers;
 use registered::Registered;
+pub use registered::proxied_version;
 use registry::{Backing, Listers, Registries, Registry, Resolver, admission::Admission, features::FeatureGate};
 pub use row::api_services;
 

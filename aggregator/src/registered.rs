@@ -19,7 +19,7 @@ use registry::{Derived, Lister, read_error};
 use storage::cache::{CacheEntry, Everything, Followed, Object, ReadAt, Scope, Snapshot, WatchEvent};
 
 use crate::{
-    autoregister::{AUTOMANAGED, group_version},
+    autoregister::{group_version, is_automanaged},
     backends::{Backends, LocalVersion},
 };
 
@@ -44,14 +44,17 @@ enum Registration {
 
 impl Registration {
     fn of(entry: &CacheEntry) -> Self {
-        let Some(object) = entry.object() else { return Registration::Unreadable };
-        if object.labels().get(AUTOMANAGED).is_some() {
+        entry.object().map_or(Registration::Unreadable, |object| Registration::of_object(object))
+    }
+
+    fn of_object(object: &Object) -> Self {
+        if is_automanaged(object) {
             return Registration::Automanaged; // there may be thousands, so they are not decoded
         }
         let decoded = json::decode(&object.json()).unwrap_or_default();
         let text = |key: &str| decoded.str_at(&["spec", key]).unwrap_or_default();
         match decoded.get("spec").cloned() {
-            Some(spec) if GroupVersion::new(text("group"), text("version")) == version_of(entry) => {
+            Some(spec) if GroupVersion::new(text("group"), text("version")) == version_in(object.key()) => {
                 let is_remote = spec.get("service").is_some_and(|service| !service.is_null());
                 if is_remote { Registration::Remote(spec) } else { Registration::Local(spec) }
             }
@@ -61,7 +64,19 @@ impl Registration {
 }
 
 fn version_of(entry: &CacheEntry) -> GroupVersion {
-    group_version(entry.key().rsplit('/').next().unwrap_or_default())
+    version_in(entry.key())
+}
+
+fn version_in(key: &str) -> GroupVersion {
+    group_version(key.rsplit('/').next().unwrap_or_default())
+}
+
+/// Returns the group version that a stored APIService hands to an aggregated server, if it does.
+pub fn proxied_version(service: &Object) -> Option<GroupVersion> {
+    let version = version_in(service.key());
+    // The core group is served below `/api`, which is never proxied.
+    let is_proxied = !version.group.is_empty() && matches!(Registration::of_object(service), Registration::Remote(_));
+    is_proxied.then_some(version)
 }
 
 impl Registered {
@@ -110,8 +125,7 @@ impl Registered {
     /// Returns the APIServices that are user-managed or unreadable. Every group of CRDs has one of the other sort.
     fn user_managed(&self, snapshot: &Snapshot) -> Vec<CacheEntry> {
         let mut known = self.user_managed.lock();
-        known
-            .update(&self.services, snapshot, |object, _| Ok(object.labels().get(AUTOMANAGED).is_none().then_some(())));
+        known.update(&self.services, snapshot, |object, _| Ok((!is_automanaged(object)).then_some(())));
         known.keys().filter_map(|key| snapshot.get(key)).cloned().collect()
     }
 

@@ -1,16 +1,17 @@
 //! An aggregated API server with namespaced boxes in boxes.test/v1 that can be listed, watched, updated and deleted. It
-//! can be taken down temporarily without losing its objects.
+//! can be taken down temporarily without losing its objects. A 404 for a box does not name it.
 
 use std::{
     collections::BTreeMap,
     io,
     sync::{Arc, Mutex, MutexGuard},
+    time::Instant,
 };
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use futures_util::stream;
-use http::{Method, Request, Response, StatusCode, header};
+use http::{Method, Request, Response, StatusCode, header, request::Parts};
 use http_body_util::{BodyExt, Full, StreamBody, combinators::UnsyncBoxBody};
 use hyper::{
     body::{Frame, Incoming},
@@ -35,6 +36,19 @@ pub struct Aggregated {
     _runtime: Runtime,
 }
 
+/// A way in which real aggregated servers depart from the usual.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Quirk {
+    /// It answers 406 unless the Accept header allows plain JSON.
+    JsonOnly,
+    /// Two of three reads by a controller reach an older replica, which does not know boxes.
+    OldReplicas,
+    /// Two more resources have the kind Box. One only takes creations, and the other is readable and empty.
+    SharedKind,
+    /// It answers each watch with 500.
+    FailingWatch,
+}
+
 struct Shared {
     state: Mutex<State>,
     /// The version of the latest change, which watches wait on.
@@ -49,6 +63,11 @@ struct State {
     objects: BTreeMap<(String, String), Value>,
     /// The event log. An event's version is the index just past it.
     log: Vec<(&'static str, Value)>,
+    quirks: Vec<Quirk>,
+    /// The number of reads that were spread over the replicas.
+    balanced_reads: usize,
+    /// The times at which the boxes of all namespaces were listed.
+    full_lists: Vec<Instant>,
 }
 
 impl Aggregated {
@@ -84,6 +103,21 @@ impl Aggregated {
     /// Sets whether the lists of a namespace wait.
     pub fn hold_lists(&self, holds: bool) {
         self.shared.holds_lists.send_replace(holds);
+    }
+
+    /// Adds a quirk.
+    pub fn add_quirk(&self, quirk: Quirk) {
+        self.shared.state().quirks.push(quirk);
+    }
+
+    /// Stores a box without a request, as the end of a slow creation or a migration does. A given UID is kept.
+    pub fn store(&self, namespace: &str, object: &Value) {
+        self.shared.act(&Method::POST, namespace, "", object);
+    }
+
+    /// Returns the times at which the boxes of all namespaces were listed.
+    pub fn full_lists(&self) -> Vec<Instant> {
+        self.shared.state().full_lists.clone()
     }
 
     /// Returns the names of its objects.
@@ -131,10 +165,16 @@ async fn answer(request: Request<Incoming>, shared: Arc<Shared>) -> Result<Respo
     let body = body.collect().await.map_err(io::Error::other)?.to_bytes();
     let body: Value = serde_json::from_slice(&body).unwrap_or_default();
     let query = parts.uri.query().unwrap_or_default();
-    if parts.uri.path() == "/apis/boxes.test/v1" {
-        return Ok(document(200, &resources()));
+    if let Some(response) = shared.state().quirky_answer(&parts) {
+        return Ok(response);
     }
-    if parts.uri.path() == "/apis/boxes.test/v1/stacks/all" && !shared.state().objects.is_empty() {
+    if parts.uri.path() == "/apis/boxes.test/v1" {
+        return Ok(document(200, &resources(&shared.state().quirks)));
+    }
+    if parts.uri.path() == "/apis/boxes.test/v1/stacks/all" {
+        if shared.state().objects.is_empty() {
+            return Ok(not_found("stacks", "all"));
+        }
         let metadata = json!({"name": "all", "uid": "stack"});
         return Ok(document(200, &json!({"apiVersion": API_VERSION, "kind": "Stack", "metadata": metadata})));
     }
@@ -151,12 +191,18 @@ async fn answer(request: Request<Incoming>, shared: Arc<Shared>) -> Result<Respo
     Ok(if code < 300 { document(code, &value) } else { failure(code) })
 }
 
-fn resources() -> Value {
+fn resources(quirks: &[Quirk]) -> Value {
     let verbs = ["create", "delete", "deletecollection", "get", "list", "patch", "watch"];
     let boxes = json!({"name": "boxes", "singularName": "box", "namespaced": true, "kind": "Box", "verbs": verbs});
     // A resource without a watch, whose one object lasts as long as there are boxes.
     let stacks = json!({"name": "stacks", "singularName": "", "namespaced": false, "kind": "Stack", "verbs": ["get"]});
-    json!({"kind": "APIResourceList", "apiVersion": "v1", "groupVersion": API_VERSION, "resources": [boxes, stacks]})
+    let mut resources = Vec::new();
+    if quirks.contains(&Quirk::SharedKind) {
+        resources.push(json!({"name": "previewboxes", "namespaced": true, "kind": "Box", "verbs": ["create"]}));
+        resources.push(json!({"name": "archivedboxes", "namespaced": true, "kind": "Box", "verbs": ["get"]}));
+    }
+    resources.extend([boxes, stacks]);
+    json!({"kind": "APIResourceList", "apiVersion": "v1", "groupVersion": API_VERSION, "resources": resources})
 }
 
 fn document(code: u16, value: &Value) -> Response<Body> {
@@ -174,6 +220,13 @@ fn failure(code: u16) -> Response<Body> {
         _ => "",
     };
     document(code, &json!({"kind": "Status", "apiVersion": "v1", "status": "Failure", "reason": reason, "code": code}))
+}
+
+/// Answers with a 404 that names an object.
+fn not_found(plural: &str, name: &str) -> Response<Body> {
+    let status = json!({"kind": "Status", "apiVersion": "v1", "status": "Failure", "reason": "NotFound", "code": 404,
+        "details": {"kind": plural, "name": name}});
+    document(404, &status)
 }
 
 /// Streams the events after a version.
@@ -198,7 +251,12 @@ impl Shared {
         let mut state = self.state();
         let key = (namespace.to_owned(), name.to_owned());
         let done = match (method.as_str(), name.is_empty()) {
-            ("GET", true) => (200, state.list(namespace)),
+            ("GET", true) => {
+                if namespace.is_empty() {
+                    state.full_lists.push(Instant::now());
+                }
+                (200, state.list(namespace))
+            }
             ("POST", true) => (201, state.create(namespace, body.clone())),
             ("DELETE", true) => {
                 let keys: Vec<_> = state.objects.keys().filter(|(own, _)| own == namespace).cloned().collect();
@@ -221,6 +279,33 @@ impl Shared {
 }
 
 impl State {
+    /// Returns the answer that a quirk gives in place of the usual one.
+    fn quirky_answer(&mut self, request: &Parts) -> Option<Response<Body>> {
+        let header = |name| request.headers.get(name).and_then(|value| value.to_str().ok());
+        let path = request.uri.path();
+        let allows_json = |accept: &str| accept.split(',').any(|media| matches!(media, "application/json" | "*/*"));
+        if self.quirks.contains(&Quirk::JsonOnly) && !header(header::ACCEPT).is_none_or(allows_json) {
+            return Some(failure(406));
+        }
+        let is_watch = request.uri.query().is_some_and(|query| query.contains("watch=true"));
+        if self.quirks.contains(&Quirk::FailingWatch) && is_watch {
+            return Some(failure(500));
+        }
+        if let Some((_, name)) = path.split_once("/archivedboxes/") {
+            return Some(not_found("archivedboxes", name));
+        }
+
+        let is_controller = header(header::USER_AGENT).is_some_and(|agent| agent.starts_with("kube-controller"));
+        let is_read = request.method == Method::GET && place(path).is_some();
+        if self.quirks.contains(&Quirk::OldReplicas) && is_controller && is_read {
+            self.balanced_reads += 1;
+            if !self.balanced_reads.is_multiple_of(3) {
+                return Some(failure(404));
+            }
+        }
+        None
+    }
+
     fn list(&self, namespace: &str) -> Value {
         let items = self.objects.iter().filter(|((own, _), _)| namespace.is_empty() || own == namespace);
         let items: Vec<&Value> = items.map(|(_, object)| object).collect();
@@ -242,7 +327,9 @@ impl State {
         object["kind"] = json!("Box");
         object["apiVersion"] = json!(API_VERSION);
         object["metadata"]["namespace"] = json!(namespace);
-        object["metadata"]["uid"] = json!(format!("box-{}", self.log.len()));
+        if object["metadata"]["uid"].is_null() {
+            object["metadata"]["uid"] = json!(format!("box-{}", self.log.len()));
+        }
         object["metadata"]["creationTimestamp"] = json!("2026-01-01T00:00:00Z");
         let name = object["metadata"]["name"].as_str().expect("a name").to_owned();
         self.put("ADDED", &(namespace.to_owned(), name), object)

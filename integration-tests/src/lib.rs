@@ -26,7 +26,7 @@ mod tokens;
 mod webhook;
 mod websocket;
 
-pub use aggregated::Aggregated;
+pub use aggregated::{Aggregated, Quirk};
 pub use authority::{Authority, Issued};
 pub use client::{
     Connection, Reply, Watch, raw, raw_with, send, shown_certificate, switched, tls_config, tls_config_with,

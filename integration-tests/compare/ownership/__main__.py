@@ -7,13 +7,16 @@ from pathlib import Path
 
 from testbed import accepted, twin_clusters
 from testbed.processes import write_server_files
+from testbed.seeds import seed_list
 
-from . import aggregated
+from . import aggregated, moves
 from .clusters import CONTROLLERS, Cluster
 from .run import Run, Trial
 from .scenarios import FAMILIES, Scenario
 
 TABLE = Path(__file__).with_name("accepted.tsv")
+# The parts of --aggregated.
+PARTS = {"probes": aggregated.compare, "moves": moves.compare}
 
 
 def parse_arguments() -> argparse.Namespace:
@@ -23,7 +26,9 @@ def parse_arguments() -> argparse.Namespace:
     add = parser.add_argument
     add("--families", type=lambda text: text.split(","), default=FAMILIES, help=f"of {','.join(FAMILIES)}")
     add("--controllers", default=CONTROLLERS, help="those of our cluster; without one, the run must fail")
-    add("--aggregated", action="store_true", help="instead, probe each controller beside an aggregated API")
+    add("--aggregated", nargs="*", choices=PARTS, help="instead, run these parts beside aggregated APIs, or both")
+    add("--move-seeds", type=seed_list, default="1-14", help="each gives one group that moves (default: 1-14)")
+    add("--moves", type=int, default=3, help="how often each of those groups moves (default: 3)")
     arguments = parser.parse_args()
     if unknown := set(arguments.families) - set(FAMILIES):
         parser.error(f"no such family: {', '.join(unknown)}")
@@ -71,6 +76,14 @@ def compare(arguments: argparse.Namespace) -> bool:
     return not confirmed
 
 
+def compare_aggregated(arguments: argparse.Namespace) -> bool:
+    """Runs the chosen parts of --aggregated, and returns whether all pass."""
+    verdicts = [PARTS[name](arguments) for name in arguments.aggregated or PARTS]
+    return all(verdicts)
+
+
 if __name__ == "__main__":
     options = parse_arguments()
-    sys.exit(twin_clusters.main("compare.ownership", options, aggregated.compare if options.aggregated else compare))
+    sys.exit(
+        twin_clusters.main("compare.ownership", options, compare if options.aggregated is None else compare_aggregated)
+    )

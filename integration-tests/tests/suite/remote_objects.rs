@@ -1,6 +1,9 @@
 //! Objects of an aggregated server as owners and dependents. While it is down, nothing is inferred about its objects,
 //! and waiting objects get an event.
 
+mod quirks;
+mod routing;
+
 use integration_tests::{Aggregated, Server, crd};
 use serde_json::{Value, json};
 
@@ -10,18 +13,31 @@ const LEFTOVER: &str = "OwnerDeletionNotSeen";
 
 /// Starts a server with its controllers, and an aggregated server behind it.
 fn servers() -> (Server, Aggregated) {
+    let (server, other) = unregistered_servers();
+    register(&server, &other);
+    (server, other)
+}
+
+/// The same, with a Service but no APIService yet.
+fn unregistered_servers() -> (Server, Aggregated) {
     let mut server = Server::prepare();
     server.set_arguments(&["--controllers=*"]);
     server.run();
-    let other = Aggregated::start("boxes.default.svc");
     let service = json!({"metadata": {"name": "boxes"}, "spec": {"type": "ExternalName", "externalName": "127.0.0.1"}});
     server.made("/api/v1/namespaces/default/services", service);
-    let spec = json!({"group": "boxes.test", "version": "v1", "groupPriorityMinimum": 100, "versionPriority": 10,
-        "caBundle": other.bundle(), "service": {"namespace": "default", "name": "boxes", "port": other.port()}});
+    (server, Aggregated::start("boxes.default.svc"))
+}
+
+/// Returns the spec of the aggregated server's APIService.
+fn registration(other: &Aggregated) -> Value {
+    json!({"group": "boxes.test", "version": "v1", "groupPriorityMinimum": 100, "versionPriority": 10,
+        "caBundle": other.bundle(), "service": {"namespace": "default", "name": "boxes", "port": other.port()}})
+}
+
+fn register(server: &Server, other: &Aggregated) {
     let services = "/apis/apiregistration.k8s.io/v1/apiservices";
-    server.made(services, json!({"metadata": {"name": "v1.boxes.test"}, "spec": spec}));
+    server.made(services, json!({"metadata": {"name": "v1.boxes.test"}, "spec": registration(other)}));
     server.in_the_end("its objects are served", || server.request("GET", BOXES, None).status == 200);
-    (server, other)
 }
 
 /// Builds an object for either server with the given owners.
@@ -77,6 +93,23 @@ fn wait_for_graph(server: &Server) {
     server.made(BOXES, object(&name, &[&absent]));
     told(server, &name, LEFTOVER);
     delete(server, &format!("{BOXES}/{name}"), "Background");
+}
+
+/// Has the collector look for a box that does not exist, and waits until it has deleted that box's dependent.
+fn collects_stray(server: &Server) {
+    let absent = json!({"kind": "Box", "apiVersion": "boxes.test/v1", "metadata": {"name": "absent", "uid": "u"}});
+    map(server, "stray", &[&absent]);
+    is_gone(server, &format!("{MAPS}/stray"));
+}
+
+/// Creates a ConfigMap that depends on an owner, and waits until the collector has found that owner.
+fn checked_dependent(server: &Server, name: &str, owner: &Value) {
+    let absent = json!({"kind": "Secret", "apiVersion": "v1", "metadata": {"name": "absent", "uid": "s"}});
+    map(server, name, &[owner, &absent]);
+    // The collector either drops the second reference, or deletes the ConfigMap.
+    let owners = || server.request("GET", &format!("{MAPS}/{name}"), None).json()["metadata"]["ownerReferences"].take();
+    server.in_the_end("the owners are looked up", || owners()[1].is_null());
+    assert_eq!(owners()[0]["uid"], owner["metadata"]["uid"], "{name} was deleted");
 }
 
 fn references(server: &Server, name: &str) -> Vec<Value> {

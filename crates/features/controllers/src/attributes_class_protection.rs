@@ -33,7 +33,7 @@ const REFERENCES: [&[&str]; 3] = [
 
 /// Syncs a class when it changes or loses a user. Idles if classes are disabled.
 pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
-    let kind = shared.kinds.list().resource(CLASSES).cloned();
+    let kind = shared.kinds.list().stored(CLASSES).cloned();
     let Some(kind) = kind.filter(|_| shared.features().enabled(FeatureGate::VolumeAttributesClass)) else {
         ready.synced();
         return std::future::pending().await;

@@ -34,7 +34,6 @@ use crate::term::Term;
 /// conflicts.
 const AGENT: &str = concat!("kube-controller-manager/v", env!("CARGO_PKG_VERSION"), " (in kube-apiserver)");
 const JSON: &str = "application/json";
-const METADATA_LIST: &str = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1";
 /// An Accept header for aggregated servers, which may not support metadata-only responses. Full objects include the
 /// metadata too.
 const METADATA_OR_ALL: &str = "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1,application/json";
@@ -186,9 +185,9 @@ impl Client {
         decoded(&self.send(Method::GET, path, (accept, JSON), Bytes::new()).await?)
     }
 
-    /// Lists the metadata of the objects in a collection.
+    /// Lists the objects in a collection on an aggregated server. They may have only metadata.
     pub(crate) async fn list_metadata(&self, path: &str) -> Result<Vec<Value>, Status> {
-        let list = self.get(path, METADATA_LIST).await?;
+        let list = self.get(path, METADATA_LIST_OR_ALL).await?;
         Ok(list.get("items").and_then(Value::as_array).unwrap_or_default().to_vec())
     }
 
@@ -252,7 +251,7 @@ impl Client {
     /// that cannot be listed.
     pub(crate) async fn delete_collection(&self, path: &str) -> Result<(), Status> {
         let body = json::encode(&Deletion { propagation: "Background", ..Deletion::at("", "") }.options()).into();
-        self.send(Method::DELETE, path, (METADATA_LIST, JSON), body).await.map(|_| ())
+        self.send(Method::DELETE, path, (METADATA_LIST_OR_ALL, JSON), body).await.map(|_| ())
     }
 }
 

@@ -1,4 +1,6 @@
 //! The stored kinds of all servers in this process: built-in kinds and the current set of custom kinds.
+//!
+//! A kind is not served in a version that an APIService hands to an aggregated server.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -15,6 +17,8 @@ use generic_server::{
 use imbl::{OrdMap, ordmap::DiffItem};
 use parking_lot::Mutex;
 use registry::Lister;
+
+use crate::routing::{API_SERVICES, Routing, RoutingReader};
 
 /// The interval at which tables are checked until they are loaded.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -118,12 +122,36 @@ pub(crate) struct List {
     /// By group, kind and plural, since two CRDs may briefly have one kind.
     by_name: OrdMap<[Str; 3], Arc<StoredKind>>,
     by_plural: OrdMap<GroupResource, Arc<StoredKind>>,
+    /// The kinds that an APIService hides in some or all of their versions, as they would be served without it.
+    hidden: OrdMap<GroupResource, Arc<StoredKind>>,
+    /// The routing that the kinds reflect.
+    pub(crate) routing: Arc<Routing>,
 }
 
 /// A kind as it was and as it is.
 pub(crate) type KindChange<'a> = (Option<&'a Arc<StoredKind>>, Option<&'a Arc<StoredKind>>);
 
 impl List {
+    /// Reads a resource from the tables again.
+    fn refresh(&mut self, resource: GroupResource, tables: &[Arc<ResourceTable>]) {
+        let groups = || tables.iter().filter_map(|table| table.group(&resource.group));
+        let is_local = |version: &str| !self.routing.is_aggregated(&resource.group, version);
+        let stored = groups().find_map(|rows| StoredKind::of(rows.resource(&resource.resource)));
+        match stored {
+            Some(stored) if !stored.versions.iter().all(|version| is_local(version)) => {
+                let served = groups().find_map(|rows| {
+                    StoredKind::of(rows.resource(&resource.resource).filter(|entry| is_local(&entry.row.version)))
+                });
+                self.hidden.insert(resource.clone(), Arc::new(stored));
+                self.set(resource, served);
+            }
+            served => {
+                self.hidden.remove(&resource);
+                self.set(resource, served);
+            }
+        }
+    }
+
     fn set(&mut self, resource: GroupResource, kind: Option<StoredKind>) {
         if let Some(old) = self.by_plural.remove(&resource) {
             self.by_name.remove(&old.name());
@@ -169,6 +197,16 @@ impl List {
         self.by_plural.get(&of.to_owned())
     }
 
+    /// Like [`List::resource`], whether or not an APIService hides the kind.
+    pub(crate) fn stored(&self, of: GrRef<'_>) -> Option<&Arc<StoredKind>> {
+        self.hidden.get(&of.to_owned()).or_else(|| self.resource(of))
+    }
+
+    /// Resolves an owner reference's group and kind among the kinds that an APIService hides.
+    pub(crate) fn find_hidden(&self, group: &str, kind: &str) -> Option<&Arc<StoredKind>> {
+        self.hidden.values().find(|hidden| hidden.group == group && names_kind(kind, &hidden.kind))
+    }
+
     /// Returns the deletable namespaced kinds, one per storage prefix.
     pub(crate) fn in_namespaces(&self) -> Vec<Arc<StoredKind>> {
         let mut seen = std::collections::HashSet::new();
@@ -181,13 +219,41 @@ impl List {
 /// The resource tables that kinds are read from, and the cached result.
 pub(crate) struct Kinds {
     tables: Vec<Arc<ArcSwap<ResourceTable>>>,
-    last: Mutex<(Vec<Arc<ResourceTable>>, Arc<List>)>,
+    /// The aggregator's table among them, and the lister of its APIServices.
+    aggregator: Option<(Arc<ArcSwap<ResourceTable>>, Arc<Lister>)>,
+    cached: Mutex<CachedList>,
+}
+
+/// The last list, and what it was made from.
+#[derive(Default)]
+struct CachedList {
+    list: Arc<List>,
+    tables: Vec<Arc<ResourceTable>>,
+    routing: RoutingReader,
 }
 
 impl Kinds {
     pub(crate) fn new(tables: Vec<Arc<ArcSwap<ResourceTable>>>) -> Self {
-        let empty = tables.iter().map(|_| Arc::default()).collect();
-        Kinds { tables, last: Mutex::new((empty, Arc::default())) }
+        let aggregator = tables.iter().find_map(|table| {
+            let entry = table.load().get(API_SERVICES.in_version("v1"))?.clone();
+            Some((table.clone(), entry.registry.as_ref()?.lister().clone()))
+        });
+        let cached = CachedList { tables: tables.iter().map(|_| Arc::default()).collect(), ..CachedList::default() };
+        Kinds { tables, aggregator, cached: Mutex::new(cached) }
+    }
+
+    /// Returns the lister of APIServices.
+    pub(crate) fn api_services(&self) -> Option<&Arc<Lister>> {
+        self.aggregator.as_ref().map(|(_, services)| services)
+    }
+
+    /// Asks the store whether an APIService hands a group version to an aggregated server.
+    ///
+    /// # Errors
+    /// 503 if the APIService cannot be read, or if the aggregator does not proxy its requests yet.
+    pub(crate) async fn confirm_aggregated(&self, group: &str, version: &str) -> Result<bool, Status> {
+        let Some((table, _)) = &self.aggregator else { return Ok(false) };
+        confirm(std::slice::from_ref(table), Lookup::Version(group, version)).await
     }
 
     /// Waits until the tables are loaded.
@@ -216,32 +282,40 @@ impl Kinds {
 
     /// Returns the kinds that are served now. Custom kinds may be missing: see [`Kinds::confirmed`].
     pub(crate) fn list(&self) -> Arc<List> {
-        let mut last = self.last.lock();
+        let cached = &mut *self.cached.lock();
         let tables: Vec<_> = self.tables.iter().map(|table| table.load_full()).collect();
-        let differing = tables.iter().zip(&last.0).filter(|(now, before)| !Arc::ptr_eq(now, before));
-        let changed: BTreeSet<GroupResource> =
+        let differing = tables.iter().zip(&cached.tables).filter(|(now, before)| !Arc::ptr_eq(now, before));
+        let mut changed: BTreeSet<GroupResource> =
             differing.flat_map(|(now, before)| now.changed_resources(before)).collect();
-        for resource in changed {
-            let mut groups = tables.iter().filter_map(|table| table.group(&resource.group));
-            let kind = groups.find_map(|rows| StoredKind::of(rows.resource(&resource.resource)));
-            Arc::make_mut(&mut last.1).set(resource, kind);
+
+        if let Some(routing) = self.api_services().and_then(|services| cached.routing.changed(services)) {
+            for group in routing.changed_groups(&cached.list.routing) {
+                let entries = tables.iter().filter_map(|table| table.group(group)).flat_map(|rows| rows.entries());
+                changed.extend(entries.map(|entry| GroupResource::new(group.clone(), entry.row.plural.clone())));
+            }
+            Arc::make_mut(&mut cached.list).routing = routing;
         }
-        last.0 = tables;
-        last.1.clone()
+
+        for resource in changed {
+            Arc::make_mut(&mut cached.list).refresh(resource, &tables);
+        }
+        cached.tables = tables;
+        cached.list.clone()
     }
 
-    /// Returns a served version of a resource, whether or not it is stored.
+    /// Returns a version in which this server serves a resource itself, whether or not it is stored.
     pub(crate) fn version_of(&self, group: &str, plural: &str) -> Option<Str> {
         self.tables.iter().find_map(|table| {
             let rows = table.load().group(group)?.clone();
-            rows.resource(plural).next().map(|entry| entry.row.version.clone())
+            let mut versions = rows.resource(plural).map(|entry| &entry.row.version);
+            versions.find(|version| self.is_local(group, version)).cloned()
         })
     }
 
-    /// Returns whether any kind has this group version, meaning that it is served locally rather than by an aggregated
-    /// server.
-    pub(crate) fn has_version(&self, group: &str, version: &str) -> bool {
+    /// Returns whether this server serves a group version itself.
+    pub(crate) fn is_local(&self, group: &str, version: &str) -> bool {
         self.tables.iter().any(|table| table.load().has_version(group, version))
+            && !self.list().routing.is_aggregated(group, version)
     }
 }
 

@@ -37,6 +37,7 @@ mod remote;
 mod resource_quota;
 mod role_aggregation;
 mod root_ca;
+mod routing;
 mod runner;
 mod service_accounts;
 mod storage_versions;

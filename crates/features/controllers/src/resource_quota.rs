@@ -38,7 +38,6 @@ use crate::{
 
 const QUEUE: &str = "resourcequota_primary";
 const QUOTAS: GrRef<'static> = GrRef::new("", "resourcequotas");
-const API_SERVICES: GrRef<'static> = GrRef::new("apiregistration.k8s.io", "apiservices");
 /// The number of quotas recounted concurrently (`--concurrent-resource-quota-syncs`).
 const WORKERS: usize = 5;
 /// The interval between unconditional recounts (`--resource-quota-sync-period`).
@@ -143,10 +142,8 @@ impl Controller {
     }
 
     async fn follow_api_services(&self) {
-        self.shared.kinds.loaded().await;
-        let services = self.shared.kinds.list().resource(API_SERVICES).cloned();
-        match services {
-            Some(services) => self.follow_groups(&services.lister).await,
+        match self.shared.kinds.api_services() {
+            Some(services) => self.follow_groups(services).await,
             None => pending().await,
         }
     }

@@ -28,7 +28,7 @@ const IDENTITY: (&str, &str) = ("apiserver.kubernetes.io/identity", "kube-apiser
 
 /// Removes stale StorageVersion entries. Idles if StorageVersions are not served.
 pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
-    let Some(kind) = shared.kinds.list().resource(RESOURCE).cloned() else {
+    let Some(kind) = shared.kinds.list().stored(RESOURCE).cloned() else {
         ready.synced();
         return std::future::pending().await;
     };

@@ -33,20 +33,25 @@ struct Cluster {
 }
 
 impl Cluster {
-    /// The mock serves discovery. All else gets this status, with a location, on a connection that stays open.
+    /// The mock serves discovery, and says that `absent` is missing. All else gets this status, with a location, on a connection that stays open.
     fn answering(status: u16, arguments: &[&str]) -> Self {
         let heads = Arc::<Mutex<Vec<String>>>::default();
         let seen = heads.clone();
         let port = mock::listen("http/1.1", move |stream| {
             let things = json!({"name": "things", "kind": "Thing", "namespaced": false, "verbs": ["get"]});
             let discovery = json!({"kind": "APIResourceList", "groupVersion": "a.test/v1", "resources": [things]});
+            let absent = json!({"kind": "Status", "apiVersion": "v1", "code": 404, "details": {"name": "absent"}});
             let mut stream = BufReader::new(stream);
             loop {
                 let lines = (&mut stream).lines().map_while(Result::ok);
                 let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
                 let Some(target) = head.first().and_then(|line| line.split(' ').nth(1)) else { return Ok(()) };
                 seen.lock().expect("not poisoned").push(head.join("\n"));
-                let (status, body) = if target == API { (200, discovery.to_string()) } else { (status, String::new()) };
+                let (status, body) = match target.strip_prefix(API) {
+                    Some("") => (200, discovery.to_string()),
+                    Some("/things/absent") => (404, absent.to_string()),
+                    _ => (status, String::new()),
+                };
                 let head = format!("HTTP/1.1 {status} X\r\nLocation: /elsewhere\r\nContent-Length: {}", body.len());
                 stream.get_mut().write_all(format!("{head}\r\n\r\n{body}").as_bytes())?;
             }

@@ -104,7 +104,7 @@ pub(crate) async fn run(shared: Arc<ControllerContext>, ready: Ready) {
 /// Returns the resource in the version to write.
 fn served(shared: &ControllerContext) -> Option<Arc<Served>> {
     let list = shared.kinds.list();
-    let kind: &Arc<StoredKind> = list.resource(BUNDLES)?;
+    let kind: &Arc<StoredKind> = list.stored(BUNDLES)?;
     let version = VERSIONS.into_iter().find(|version| kind.versions.iter().any(|served| served == version))?;
     Some(Arc::new(Served { lister: kind.lister.clone(), version }))
 }

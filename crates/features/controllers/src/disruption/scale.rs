@@ -5,13 +5,11 @@ use std::{collections::HashMap, time::Duration};
 use apimachinery::{
     Str, Value,
     go_text::quote,
-    meta::{GrRef, GvrRef, Meta, OwnerReference},
+    meta::{GrRef, Meta, OwnerReference},
 };
-use generic_server::pipeline::client::segment;
 
 use crate::{
     context::ControllerContext,
-    kinds::collection,
     objects::{self, Key},
     remote,
 };
@@ -149,12 +147,13 @@ async fn path_of(
         return Ok(kind.path(if kind.namespaced { namespace } else { "" }, name));
     }
     if let Some((group, version)) = api_version.split_once('/')
-        && !shared.kinds.has_version(group, version)
-        && let Some((plural, is_namespaced)) =
-            remote::find(&shared.client(), group, version, controller.kind()).await.map_err(|status| status.message)?
+        && !shared.kinds.is_local(group, version)
     {
-        let objects = collection(GvrRef::new(group, version, &plural), if is_namespaced { namespace } else { "" });
-        return Ok(format!("{objects}/{}", segment(name)));
+        let found = remote::find(&shared.client(), group, version, controller.kind()).await;
+        let resources = found.map_err(|status| status.message)?;
+        if let Some(resource) = resources.iter().find(|resource| resource.has_scale).or(resources.first()) {
+            return Ok(resource.path(if resource.namespaced { namespace } else { "" }, name));
+        }
     }
     Err(format!("no matches for kind {} in version {}", quote(controller.kind()), quote(api_version)))
 }

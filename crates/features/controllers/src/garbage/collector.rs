@@ -86,7 +86,7 @@ impl Collector {
         queues: Queues,
     ) -> Self {
         let warnings = Arc::new(Warnings::new(shared.events("garbage-collector-controller")));
-        let owners = Owners::new(shared, warnings.clone());
+        let owners = Owners::new(shared, monitors.clone(), warnings.clone());
         Collector { client: shared.client(), monitors, remotes, queues, owners, warnings }
     }
 
@@ -140,7 +140,8 @@ impl Collector {
             Ok(classes) => classes,
             Err(Unresolved::Redefined) => return Ok(Outcome::Retry),
             Err(Unresolved::Failed(status)) => return Err(status),
-            Err(Unresolved::NoKind) => return Ok(Outcome::Retry), // the kind may appear later, and is reported
+            // The owner may be served later, and is reported.
+            Err(Unresolved::NoKind | Unresolved::Rerouted) => return Ok(Outcome::Retry),
             Err(Unresolved::InNamespace | Unresolved::InvalidName) => return Ok(Outcome::Done),
         };
         for owner in classes.solid.iter().filter(|owner| !self.remotes.is_watched(owner)) {
@@ -234,6 +235,13 @@ impl Collector {
             Unresolved::NoKind => {
                 let message = format!("ownerRef {owner} is of a kind that is not served: the object stays");
                 self.warnings.once(place, uid, "OwnerRefUnknownKind", &message).await;
+            }
+            Unresolved::Rerouted => {
+                let message = format!(
+                    "ownerRef {owner} is out of reach, because an APIService for its version was added or removed: the \
+                     object stays"
+                );
+                self.warnings.once(place, uid, "OwnerRefRerouted", &message).await;
             }
             Unresolved::InvalidName => {
                 let message = format!("ownerRef {owner} has an invalid name: the object stays");

@@ -33,6 +33,11 @@ impl Reference {
             blocks: reference.blocks_owner_deletion(),
         }
     }
+
+    /// Returns the owner's group and version.
+    pub(super) fn group_version(&self) -> (&str, &str) {
+        self.api_version.split_once('/').unwrap_or(("", &self.api_version))
+    }
 }
 
 /// The fields of an object relevant to garbage collection.

@@ -3,7 +3,10 @@
 
 use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
 
-use apimachinery::{Str, meta::GrRef};
+use apimachinery::{
+    Str,
+    meta::{GrRef, GroupResource},
+};
 
 use super::facts::{Facts, Reference};
 use crate::kinds::names_kind;
@@ -109,6 +112,8 @@ struct Dependents {
     blocking: usize,
     /// The aggregated ones that have come into the graph since the owner was last seen undeleted.
     latecomers: BTreeSet<Str>,
+    /// The aggregated resource in which the owner was last seen, if it was.
+    aggregated_resource: Option<Box<GroupResource>>,
 }
 
 impl<K> Default for Graph<K> {
@@ -166,6 +171,21 @@ impl<K: Kind> Graph<K> {
         if let Some(dependents) = self.dependents.get_mut(owner) {
             dependents.latecomers.remove(dependent);
         }
+    }
+
+    /// Records in which aggregated resource an owner was seen, or with `None`, that it was seen in this server's store.
+    pub(super) fn locate(&mut self, owner: &str, aggregated_resource: Option<GrRef<'_>>) {
+        if let Some(dependents) = self.dependents.get_mut(owner) {
+            dependents.aggregated_resource = aggregated_resource.map(|resource| Box::new(resource.to_owned()));
+        }
+    }
+
+    /// Returns the plural name of the aggregated resource in which an owner was last seen, if that resource is in the
+    /// group that the reference names.
+    pub(super) fn aggregated_plural(&self, owner: &Reference) -> Option<Str> {
+        let seen_in = self.dependents.get(&owner.uid)?.aggregated_resource.as_ref()?;
+        let (group, _) = owner.group_version();
+        (seen_in.group == group).then(|| seen_in.resource.clone())
     }
 
     /// Returns whether an object blocks its own deletion, directly or through owners that all wait for dependents.
@@ -311,16 +331,18 @@ impl<K: Kind> Graph<K> {
     }
 
     /// Forgets the objects of a kind that is no longer served.
-    pub(super) fn forget_kind(&mut self, name: GrRef<'_>, work: &mut Vec<Work>) {
-        self.retain_kind(name, |_| false, work);
+    pub(super) fn forget_kind(&mut self, kind: &K, work: &mut Vec<Work>) {
+        self.retain_kind(kind, |_| false, work);
     }
 
-    /// Forgets the objects of a kind for which `keep` returns false. `keep` may update a place, within that kind.
-    pub(super) fn retain_kind(&mut self, name: GrRef<'_>, keep: impl Fn(&mut Place<K>) -> bool, work: &mut Vec<Work>) {
-        if !self.plurals.has(name.resource) {
+    /// Forgets the objects of a kind for which `keep` returns false. `keep` may update a place, within that kind. A
+    /// stored kind and an aggregated one of the same name are different kinds.
+    pub(super) fn retain_kind(&mut self, kind: &K, keep: impl Fn(&mut Place<K>) -> bool, work: &mut Vec<Work>) {
+        if !self.plurals.has(kind.name().resource) {
             return;
         }
-        let of_kind = self.nodes.iter_mut().filter(|(_, node)| node.place.kind.name() == name);
+        let is_same = |other: &K| other.name() == kind.name() && other.is_aggregated() == kind.is_aggregated();
+        let of_kind = self.nodes.iter_mut().filter(|(_, node)| is_same(&node.place.kind));
         for uid in of_kind.filter_map(|(uid, node)| (!keep(&mut node.place)).then(|| uid.clone())).collect::<Vec<_>>() {
             self.forget(&uid, work);
         }
@@ -518,7 +540,7 @@ mod tests {
     fn objects_of_a_kind_that_is_gone_are_forgotten() {
         let mut t = Fixture::default();
         t.observe("d", &[owner("o", true)], "", true);
-        t.graph.forget_kind(GrRef::new("", "maps"), &mut t.work);
+        t.graph.forget_kind(&"maps", &mut t.work);
         assert_eq!((t.graph.len(), t.graph.dependents.len(), t.remove("o").as_str()), (0, 0, ""));
     }
 }

@@ -32,22 +32,17 @@ impl Live {
 
     /// Reads the object with this UID. Returns `None` if it is gone or another object has its name.
     pub(super) async fn read(client: &Client, place: &Place<Source>, uid: &str) -> Result<Option<Live>, Status> {
-        let read = match &place.kind {
-            Source::Own(kind) => {
-                let object = kind.lister.get(&place.namespace, &place.name, ReadAt::Latest).await;
-                object
-                    .map(|object| Live { facts: Facts::read(&object.json()), form: Form::Stored(kind.clone(), object) })
-            }
-            Source::Remote(resource) => {
-                let object = client.get_remote(&resource.path(&place.namespace, &place.name)).await;
-                object.map(Live::of)
-            }
+        let found = match &place.kind {
+            Source::Own(kind) => match kind.lister.get(&place.namespace, &place.name, ReadAt::Latest).await {
+                Ok(object) => {
+                    Some(Live { facts: Facts::read(&object.json()), form: Form::Stored(kind.clone(), object) })
+                }
+                Err(status) if status.is_not_found() => None,
+                Err(status) => return Err(status),
+            },
+            Source::Remote(resource) => resource.read(client, &place.namespace, &place.name).await?.map(Live::of),
         };
-        match read {
-            Ok(live) => Ok((live.facts.uid == uid).then_some(live)),
-            Err(status) if status.is_not_found() => Ok(None),
-            Err(status) => Err(status),
-        }
+        Ok(found.filter(|live| live.facts.uid == uid))
     }
 
     /// Returns the resourceVersion.

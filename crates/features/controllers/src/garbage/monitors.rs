@@ -18,7 +18,11 @@ use generic_server::table::Lookup;
 use parking_lot::{Mutex, MutexGuard};
 use registry::Lister;
 use storage::cache::{CacheEntry, EventType, Everything, Followed, Object, ReadAt, Scope, Snapshot, WatchEvent};
-use tokio::{sync::Notify, task::JoinSet, time::sleep};
+use tokio::{
+    sync::Notify,
+    task::{AbortHandle, JoinSet},
+    time::sleep,
+};
 
 use super::{
     Queues,
@@ -73,6 +77,8 @@ struct Following {
     list: Arc<List>,
     /// Each ends when its monitor's cache stops.
     tasks: JoinSet<Arc<Monitor>>,
+    /// Ends a task earlier. The cache of a kind that an APIService hides runs on.
+    handles: HashMap<GroupResource, AbortHandle>,
     /// The monitors whose task has ended and that have not been replaced yet.
     stopped: Vec<Arc<Monitor>>,
 }
@@ -126,9 +132,18 @@ impl Monitors {
     }
 
     /// Records an added or updated object of an aggregated server.
-    pub(super) fn observe(&self, place: Place<Source>, facts: Facts) {
-        let (list, mut work) = (self.kinds.list(), Vec::new());
+    pub(super) fn observe(&self, resource: &Resource, place: Place<Source>, facts: Facts) {
         let mut graph = self.graph();
+        // The APIService is gone, and the kind's own monitor has taken over.
+        if self.kinds.is_local(&resource.group, &resource.version) {
+            return;
+        }
+
+        let list = self.kinds.list();
+        if list.routing.is_aggregated(&resource.group, &resource.version) {
+            graph.locate(&facts.uid, Some(GrRef::new(&resource.group, &resource.plural)));
+        }
+        let mut work = Vec::new();
         let is_undeleted =
             |owner: &&Reference| cached(&list, owner, &place).is_some_and(|owner| !Facts::read(&owner.json()).deleting);
         let undeleted: Vec<Str> = facts.owners.iter().filter(is_undeleted).map(|owner| owner.uid.clone()).collect();
@@ -141,10 +156,15 @@ impl Monitors {
     }
 
     /// Forgets a kind that is no longer served.
-    pub(super) fn forget_kind(&self, name: GrRef<'_>) {
+    pub(super) fn forget_kind(&self, kind: &Source) {
         let mut work = Vec::new();
-        self.graph().forget_kind(name, &mut work);
+        self.graph().forget_kind(kind, &mut work);
         self.queues.add(work);
+    }
+
+    /// Has the monitors adapted to an APIService that may hide stored kinds, or no longer does.
+    pub(super) fn routing_changed(&self) {
+        self.outdated.notify_one();
     }
 
     /// Queues the dependents of an aggregated resource's objects that are missing from a list of it. Their deletion is
@@ -218,14 +238,20 @@ impl Monitors {
         for (old, new) in list.changes_since(&before) {
             let is_gone = new.is_none();
             let [old, new] = [old, new].map(|kind| kind.filter(|kind| is_monitored(kind)));
-            if old.zip(new).is_some_and(|(old, new)| Arc::ptr_eq(&old.lister, &new.lister)) {
+            if old
+                .zip(new)
+                .is_some_and(|(old, new)| Arc::ptr_eq(&old.lister, &new.lister) && old.version == new.version)
+            {
                 continue;
             }
             if let Some(old) = old {
                 let name = old.group_resource();
                 self.running().remove(&name);
+                if let Some(task) = following.handles.remove(&name) {
+                    task.abort();
+                }
                 if is_gone {
-                    self.forget_kind(name.as_ref());
+                    self.forget_kind(&Source::Own(old.clone()));
                 }
                 self.recheck(old); // the last deletions in a stopped cache are not delivered
             }
@@ -234,10 +260,11 @@ impl Monitors {
                 let monitor = Arc::new(Monitor { kind: new.clone(), is_successor: old.is_some(), told });
                 self.running().insert(new.group_resource(), monitor.clone());
                 let monitors = self.clone();
-                following.tasks.spawn(async move {
+                let task = following.tasks.spawn(async move {
                     monitors.follow(&monitor).await;
                     monitor
                 });
+                following.handles.insert(new.group_resource(), task);
             }
         }
         following
@@ -329,7 +356,7 @@ impl Monitors {
                 || told.unreadable.contains_key(&*kind.lister.key(&place.namespace, &place.name))
         };
         if let Some(mut graph) = self.graph_for(monitor) {
-            graph.retain_kind(kind.group_resource().as_ref(), keep, &mut work);
+            graph.retain_kind(&Source::Own(kind.clone()), keep, &mut work);
         }
         self.queues.add(work);
     }
@@ -360,6 +387,7 @@ impl Monitors {
                 namespace: object.namespace().unwrap_or_default().into(),
                 name: object.name().into(),
             };
+            graph.locate(&facts.uid, None);
             graph.observe(place, facts, |reference, place| is_known(list, reference, place), work);
         }
     }

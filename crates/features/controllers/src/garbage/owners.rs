@@ -1,14 +1,16 @@
 //! Checks an object's owners for existence against live state. Not even absence is cached, because restoring the store
 //! may bring an owner back.
+//!
+//! Differs: adding or removing an APIService deletes no owner, although requests no longer find it. Upstream then
+//! deletes its dependents.
 
 use std::{collections::HashMap, hash::BuildHasher, sync::Arc, time::Duration};
 
 use apimachinery::{
-    Str,
     json::scan,
-    meta::{GrRef, GvrRef, status::Status},
+    meta::{GrRef, Meta, status::Status},
 };
-use generic_server::{pipeline::client::segment, table::Lookup};
+use generic_server::table::Lookup;
 use parking_lot::Mutex;
 use registry::Lister;
 use storage::cache::{CacheEntry, ReadAt};
@@ -18,13 +20,14 @@ use super::{
     facts::{Facts, Reference},
     graph::Place,
     live::Live,
+    monitors::Monitors,
     source::Source,
     warnings::{Warnings, shown},
 };
 use crate::{
     client::Client,
     context::ControllerContext,
-    kinds::{Kinds, StoredKind, collection},
+    kinds::{Kinds, List, StoredKind},
     remote,
 };
 
@@ -53,8 +56,10 @@ pub(super) enum Unresolved {
     InNamespace,
     /// No object can have the name, but upstream may keep the dependent.
     InvalidName,
-    /// The kind's CRD changed during the lookup.
+    /// The kind's CRD or APIService changed during the lookup.
     Redefined,
+    /// The owner is in the store while an APIService hides its kind, or on a server whose APIService is gone.
+    Rerouted,
     /// The request failed.
     Failed(Status),
 }
@@ -70,6 +75,7 @@ pub(super) struct Owners {
     client: Client,
     kinds: Arc<Kinds>,
     definitions: Arc<Lister>,
+    monitors: Arc<Monitors>,
     warnings: Arc<Warnings>,
     /// When each owner was searched for in all namespaces and whether it was found, by a hash of its UID, which
     /// may be any text.
@@ -77,9 +83,9 @@ pub(super) struct Owners {
 }
 
 impl Owners {
-    pub(super) fn new(shared: &ControllerContext, warnings: Arc<Warnings>) -> Self {
+    pub(super) fn new(shared: &ControllerContext, monitors: Arc<Monitors>, warnings: Arc<Warnings>) -> Self {
         let (kinds, definitions) = (shared.kinds.clone(), shared.definitions.clone());
-        Owners { client: shared.client(), kinds, definitions, warnings, searched: Mutex::default() }
+        Owners { client: shared.client(), kinds, definitions, monitors, warnings, searched: Mutex::default() }
     }
 
     /// Returns the state of an owner of the dependent at `place`.
@@ -92,19 +98,72 @@ impl Owners {
         if is_ambiguous(&reference.name) {
             return Err(Unresolved::InvalidName);
         }
-        let found = match self.kinds.list().find(&reference.api_version, &reference.kind) {
+
+        let list = self.kinds.list();
+        let (group, version) = reference.group_version();
+        let is_aggregated = list.routing.is_aggregated(group, version);
+        let found = if is_aggregated {
+            // Until the aggregator follows the APIService, a stored kind could answer.
+            self.confirm_routing(&list, reference).await?;
+            self.read_remote(&list, reference, &place.namespace).await?
+        } else {
+            self.read_unaggregated(&list, reference, place, dependent).await?
+        };
+
+        match found.filter(|facts| facts.uid == reference.uid) {
+            Some(facts) if facts.waits() => Ok(Owner::Waiting),
+            Some(facts) => Ok(Owner::Solid { is_terminating: facts.deleting }),
+            None => {
+                self.confirm_routing(&list, reference).await?;
+                if self.is_rerouted(&list, reference, &place.namespace).await.map_err(Unresolved::Failed)? {
+                    return Err(Unresolved::Rerouted);
+                }
+                Ok(Owner::Absent)
+            }
+        }
+    }
+
+    /// Fails unless the store routes the owner's group version as `list` does.
+    async fn confirm_routing(&self, list: &List, reference: &Reference) -> Result<(), Unresolved> {
+        let (group, version) = reference.group_version();
+        let is_aggregated = self.kinds.confirm_aggregated(group, version).await.map_err(Unresolved::Failed)?;
+        if is_aggregated != list.routing.is_aggregated(group, version) {
+            return Err(Unresolved::Redefined);
+        }
+        Ok(())
+    }
+
+    /// Returns whether an owner that is missing where its version is served now has stayed where it was served before.
+    async fn is_rerouted(&self, list: &List, reference: &Reference, namespace: &str) -> Result<bool, Status> {
+        let (group, version) = reference.group_version();
+        let was_aggregated = self.monitors.graph().aggregated_plural(reference).is_some();
+        if !list.routing.is_aggregated(group, version) {
+            return Ok(was_aggregated);
+        }
+
+        // An owner that was copied to the aggregated server, and deleted there, does not live on in its stored original.
+        let Some(kind) = list.find_hidden(group, &reference.kind).filter(|_| !was_aggregated) else { return Ok(false) };
+        Ok(self.read(kind, reference, namespace).await?.is_some_and(|facts| facts.uid == reference.uid))
+    }
+
+    /// Reads an owner whose version no APIService hands to an aggregated server. That version may also be served by a peer, or not at all.
+    async fn read_unaggregated(
+        &self,
+        list: &List,
+        reference: &Reference,
+        place: &Place<Source>,
+        dependent: &Live,
+    ) -> Result<Option<Facts>, Unresolved> {
+        let (group, version) = reference.group_version();
+        let found = match list.find(&reference.api_version, &reference.kind) {
             Some(kind) => self.read_local(kind, reference, place, &dependent.facts.uid).await,
-            None => self.read_remote(reference, &place.namespace).await,
+            None if group.is_empty() || self.kinds.is_local(group, version) => Err(Unresolved::NoKind),
+            None => self.read_remote(list, reference, &place.namespace).await,
         };
-        let facts = match found {
-            Err(Unresolved::NoKind) => self.read_unserved(reference, place, dependent).await?,
-            found => found?,
-        };
-        Ok(match facts.filter(|facts| facts.uid == reference.uid) {
-            None => Owner::Absent,
-            Some(facts) if facts.waits() => Owner::Waiting,
-            Some(facts) => Owner::Solid { is_terminating: facts.deleting },
-        })
+        match found {
+            Err(Unresolved::NoKind) => self.read_unserved(reference, place, dependent).await,
+            found => found,
+        }
     }
 
     /// Reads an owner from this server's store.
@@ -163,28 +222,39 @@ impl Owners {
         }
     }
 
-    /// Reads an owner from the aggregated server that serves its kind.
-    async fn read_remote(&self, reference: &Reference, namespace: &str) -> Result<Option<Facts>, Unresolved> {
-        let Some((group, version)) = reference.api_version.split_once('/') else { return Err(Unresolved::NoKind) };
-        if self.kinds.has_version(group, version) {
+    /// Reads an owner from another server. It is absent only if each resource that has its kind says so.
+    async fn read_remote(
+        &self,
+        list: &List,
+        reference: &Reference,
+        namespace: &str,
+    ) -> Result<Option<Facts>, Unresolved> {
+        let (group, version) = reference.group_version();
+        let resources =
+            remote::find(&self.client, group, version, &reference.kind).await.map_err(Unresolved::Failed)?;
+        if resources.is_empty() {
             return Err(Unresolved::NoKind);
         }
-        let (plural, namespaced) = self.discover(group, version, &reference.kind).await?;
-        if namespaced && namespace.is_empty() {
-            return Err(Unresolved::InNamespace);
-        }
-        let objects = collection(GvrRef::new(group, version, &plural), if namespaced { namespace } else { "" });
-        match self.client.get_remote(&format!("{objects}/{}", segment(&reference.name))).await {
-            Ok(object) => Ok(Some(Facts::of(&object))),
-            // A path that has ceased to be served answers 404 too.
-            Err(status) if status.is_not_found() => self.discover(group, version, &reference.kind).await.map(|_| None),
-            Err(status) => Err(Unresolved::Failed(status)),
-        }
-    }
 
-    /// Returns a kind's plural name, and whether it is namespaced.
-    async fn discover(&self, group: &str, version: &str, kind: &str) -> Result<(Str, bool), Unresolved> {
-        remote::find(&self.client, group, version, kind).await.map_err(Unresolved::Failed)?.ok_or(Unresolved::NoKind)
+        let mut doubt = None;
+        for resource in resources {
+            if resource.namespaced && namespace.is_empty() {
+                doubt.get_or_insert(Unresolved::InNamespace);
+                continue;
+            }
+            let namespace = if resource.namespaced { namespace } else { "" };
+            match resource.read(&self.client, namespace, &reference.name).await {
+                Ok(Some(object)) if Meta::of(&object).uid() == reference.uid => {
+                    if list.routing.is_aggregated(group, version) {
+                        self.monitors.graph().locate(&reference.uid, Some(GrRef::new(group, &resource.plural)));
+                    }
+                    return Ok(Some(Facts::of(&object)));
+                }
+                Ok(_) => {}
+                Err(status) => doubt = Some(Unresolved::Failed(status)),
+            }
+        }
+        doubt.map_or(Ok(None), Err)
     }
 
     /// Emits an event if an owner is in another namespace.

@@ -11,14 +11,12 @@ use std::{
 
 use apimachinery::{
     Str, Value,
-    json::scan,
-    meta::{GrRef, GroupResource, Meta, status::Status},
+    meta::{GroupResource, Meta, status::Status},
     request::Verb,
 };
 use futures_util::{StreamExt, stream};
 use parking_lot::Mutex;
-use registry::{Derived, Lister};
-use storage::cache::{Everything, Followed, Follower, Scope, Snapshot};
+use storage::cache::{Everything, Followed, Follower, Scope};
 use tokio::{
     task::{AbortHandle, JoinSet},
     time::{Instant, sleep, timeout},
@@ -32,8 +30,9 @@ use super::{
 };
 use crate::{
     client::Client,
-    kinds::{CONCURRENT_READS, Kinds, StoredKind},
+    kinds::{CONCURRENT_READS, Kinds},
     remote::{self, Resource},
+    routing::Routing,
 };
 
 /// The verbs a resource needs to be collected (same as upstream).
@@ -47,7 +46,7 @@ const WATCH: Duration = Duration::from_secs(300);
 const GRACE: Duration = Duration::from_secs(30);
 /// Initial delay between attempts, doubled after each failure.
 const BACKOFF: Duration = Duration::from_secs(1);
-/// Maximum delay between attempts.
+/// Maximum delay between attempts. A watch that has lasted as long has not failed.
 const MAX_BACKOFF: Duration = Duration::from_secs(30);
 /// Timeout for listing a resource before an object is orphaned.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -62,32 +61,6 @@ pub(super) struct Remotes {
     kinds: Arc<Kinds>,
     monitors: Arc<Monitors>,
     running: Mutex<HashMap<GroupResource, Running>>,
-    others: Mutex<Others>,
-}
-
-/// The APIServices that point to another server, or may do so because they are unreadable.
-#[derive(Default)]
-struct Others(Derived<()>);
-
-impl Others {
-    /// Returns whether any of them has changed.
-    fn update(&mut self, services: &Lister, snapshot: &Snapshot) -> bool {
-        self.0.update(services, snapshot, |object, _| {
-            let json = object.json();
-            Ok(scan::field(&json, &["spec", "service"]).is_some_and(|service| service.starts_with(b"{")).then_some(()))
-        })
-    }
-
-    /// Waits until one of them changes, which the APIServices of CRDs do not cause. Returns `None` once the cache has
-    /// stopped. Cancel safe.
-    async fn changed(&mut self, services: &Lister, changes: &mut Follower) -> Option<()> {
-        loop {
-            let is_reset = matches!(changes.next().await?, Followed::Reset(_));
-            if services.cache().synced().is_ok_and(|snapshot| self.update(services, &snapshot)) || is_reset {
-                return Some(());
-            }
-        }
-    }
 }
 
 struct Running {
@@ -98,7 +71,7 @@ struct Running {
 
 impl Remotes {
     pub(super) fn new(client: Client, kinds: Arc<Kinds>, monitors: Arc<Monitors>) -> Self {
-        Remotes { client, kinds, monitors, running: Mutex::default(), others: Mutex::default() }
+        Remotes { client, kinds, monitors, running: Mutex::default() }
     }
 
     /// Returns whether a monitor or a follower would report an owner's deletion.
@@ -106,42 +79,35 @@ impl Remotes {
         if let Some(kind) = self.kinds.list().find(&owner.api_version, &owner.kind) {
             return is_monitored(kind);
         }
-        let group = owner.api_version.split_once('/').map_or("", |(group, _)| group);
-        self.running
-            .lock()
-            .values()
-            .any(|follower| follower.resource.group == group && follower.resource.kind == owner.kind)
-    }
 
-    fn services(&self) -> Option<Arc<StoredKind>> {
-        self.kinds.list().resource(GrRef::new("apiregistration.k8s.io", "apiservices")).cloned()
-    }
-
-    /// Returns whether any APIService points to another server, or may do so because it is unreadable.
-    async fn has_others(&self) -> Result<bool, Status> {
-        let Some(services) = self.services() else { return Ok(false) };
-        let snapshot = services.lister.current().await?;
-        let mut others = self.others.lock();
-        others.update(&services.lister, &snapshot);
-        Ok(others.0.keys().next().is_some())
+        // Of the resources that share a kind, only some may have a follower.
+        let seen_in = self.monitors.graph().aggregated_plural(owner);
+        let (group, _) = owner.group_version();
+        self.running.lock().values().any(|Running { resource, .. }| {
+            let is_own = seen_in.as_ref().is_none_or(|plural| *plural == resource.plural);
+            resource.group == group && resource.kind == owner.kind && is_own
+        })
     }
 
     /// Follows the resources of aggregated servers as they are added and removed.
     pub(super) async fn run(self: &Arc<Self>) {
-        let Some(services) = self.services() else { return std::future::pending().await };
-        let mut changes = services.lister.cache().follow(Scope::All, Arc::new(Everything));
-        let (mut tasks, mut seen) = (JoinSet::new(), Others::default());
+        let Some(services) = self.kinds.api_services() else { return std::future::pending().await };
+        let mut changes = services.cache().follow(Scope::All, Arc::new(Everything));
+        let mut tasks = JoinSet::new();
+        let mut routing = self.kinds.list().routing.clone();
         let mut backoff = supervisor::Backoff::new(BACKOFF, POLL_INTERVAL);
         loop {
-            let others = self.has_others().await.unwrap_or(true);
+            let others = routing.may_have_servers();
             if others || !self.running.lock().is_empty() {
                 self.adapt(&mut tasks).await;
             }
             tokio::select! {
-                next = seen.changed(&services.lister, &mut changes) => match next {
-                    Some(()) => backoff.reset(),
-                    None => return,
-                },
+                next = self.next_routing(&routing, &mut changes) => {
+                    let Some(next) = next else { return };
+                    routing = next;
+                    self.monitors.routing_changed();
+                    backoff.reset();
+                }
                 () = sleep(backoff.delay()), if others => {
                     backoff.step();
                 }
@@ -152,8 +118,20 @@ impl Remotes {
         }
     }
 
+    /// Waits until the APIService of an aggregated server changes. Returns `None` once their cache has stopped. Cancel
+    /// safe.
+    async fn next_routing(&self, before: &Arc<Routing>, changes: &mut Follower) -> Option<Arc<Routing>> {
+        loop {
+            let is_reset = matches!(changes.next().await?, Followed::Reset(_));
+            let routing = self.kinds.list().routing.clone();
+            if is_reset || !Arc::ptr_eq(&routing, before) {
+                return Some(routing);
+            }
+        }
+    }
+
     async fn discover(&self) -> Result<remote::Found, Status> {
-        if !self.has_others().await? {
+        if !self.kinds.list().routing.may_have_servers() {
             return Ok(remote::Found::default());
         }
         remote::discover(&self.client, &self.kinds, WANTED).await
@@ -169,13 +147,13 @@ impl Remotes {
         };
         let mut running = self.running.lock();
         let is_down = |resource: &Resource| found.stale.iter().any(|(version, _)| *version == resource.api_version());
-        let mut old: HashMap<GroupResource, Known> = HashMap::new();
+        let mut old: HashMap<GroupResource, (Arc<Resource>, Known)> = HashMap::new();
         running.retain(|name, follower| {
             let now = found.resources.iter().find(|resource| resource.name() == *name);
             let stays = now.map_or_else(|| is_down(&follower.resource), |now| *now == *follower.resource);
             if !stays {
                 follower.task.abort();
-                old.insert(name.clone(), follower.known.clone());
+                old.insert(name.clone(), (follower.resource.clone(), follower.known.clone()));
             }
             stays
         });
@@ -184,26 +162,28 @@ impl Remotes {
             if running.contains_key(&name) {
                 continue;
             }
-            let (resource, known) = (Arc::new(resource), old.remove(&name).unwrap_or_default());
+            let resource = Arc::new(resource);
+            let known = old.remove(&name).map(|(_, known)| known).unwrap_or_default();
             let (remotes, followed, told) = (self.clone(), resource.clone(), known.clone());
             let task = tasks.spawn(async move { remotes.follow(&followed, &told).await });
             running.insert(name, Running { resource, known, task });
         }
         drop(running);
-        old.keys().for_each(|name| self.monitors.forget_kind(name.as_ref()));
+        for (resource, _) in old.into_values() {
+            self.monitors.forget_kind(&Source::Remote(resource));
+        }
     }
 
+    /// Lists and watches a resource. Failed lists and failed watches each have a backoff, so that a server whose watches
+    /// always fail is not listed every second.
     async fn follow(&self, resource: &Arc<Resource>, known: &Known) {
-        let mut backoff = supervisor::Backoff::new(BACKOFF, MAX_BACKOFF);
+        let mut list_backoff = supervisor::Backoff::new(BACKOFF, MAX_BACKOFF);
+        let mut watch_backoff = supervisor::Backoff::new(BACKOFF, MAX_BACKOFF);
         loop {
-            match self.list(resource, known).await {
-                Ok(version) => {
-                    backoff.reset();
-                    self.monitors.listed(resource, &*known.lock().await);
-                    self.watch(resource, known, version).await;
-                }
+            let version = match self.list(resource, known).await {
+                Ok(version) => version,
                 Err(status) => {
-                    if backoff.delay() == BACKOFF {
+                    if list_backoff.step() == BACKOFF {
                         let resource = format!("{}.{}", resource.plural, resource.group);
                         tracing::warn!(
                             resource,
@@ -211,15 +191,26 @@ impl Remotes {
                             "garbage collector failed to list an aggregated resource, retrying; check its APIService"
                         );
                     }
-                    backoff.step();
+                    sleep(list_backoff.delay()).await;
+                    continue;
                 }
+            };
+            list_backoff.reset();
+            self.monitors.listed(resource, &*known.lock().await);
+
+            let began = Instant::now();
+            self.watch(resource, known, version).await;
+            if began.elapsed() >= MAX_BACKOFF {
+                watch_backoff.reset();
             }
-            sleep(backoff.delay()).await;
+            sleep(watch_backoff.step()).await;
         }
     }
 
     /// Reports all current and deleted objects to the graph. Returns the list's resourceVersion.
     async fn list(&self, resource: &Arc<Resource>, known: &Known) -> Result<String, Status> {
+        // This fails until the aggregator follows a new APIService. Before then, a stored kind could answer the list.
+        self.kinds.confirm_aggregated(&resource.group, &resource.version).await?;
         // Serialize lists, so that an older one is never applied last.
         let mut known = known.lock().await;
         let (path, mut seen, mut token) = (resource.collection(""), HashSet::new(), String::new());
@@ -281,7 +272,7 @@ impl Remotes {
             self.note_deletion(&uid, was_terminating);
         }
         if !uid.is_empty() {
-            self.monitors.observe(Place { kind: Source::Remote(resource.clone()), namespace, name }, facts);
+            self.monitors.observe(resource, Place { kind: Source::Remote(resource.clone()), namespace, name }, facts);
         }
         uid
     }

@@ -28,6 +28,8 @@ use crate::{
 const FINALIZER_ESTIMATE: i64 = 15;
 /// The maximum number of concurrent deletions per kind.
 const AT_ONCE: usize = 32;
+/// How many lists of an aggregated resource must get 404 before it counts as empty.
+const LIST_ATTEMPTS: usize = 10;
 
 /// The result of deleting a resource's objects.
 #[derive(Debug, Default)]
@@ -191,7 +193,15 @@ impl Content<'_> {
         deleted.judge(self.namespace, GvrRef::new(&resource.group, &resource.version, &resource.plural))
     }
 
+    /// Lists a collection. As upstream, a 404 counts as empty, because some servers give it for a namespace that they
+    /// do not know. But so does a replica that does not know the resource yet, and another attempt may reach a newer one.
     async fn list_remote(&self, path: &str) -> Result<Vec<Value>, Status> {
+        for _ in 1..LIST_ATTEMPTS {
+            match self.client.list_metadata(path).await {
+                Err(status) if status.is_not_found() => {}
+                answer => return unless_unsupported(answer),
+            }
+        }
         unless_unsupported(self.client.list_metadata(path).await)
     }
 }

@@ -3,6 +3,9 @@
 //! `kubectl delete -f` deletes a manifest in its order, usually the namespace first, and fails if an object is already
 //! gone. It relies on the five seconds that upstream waits. Differs: the wait starts again while the content shrinks,
 //! so that long manifests work too, and it ends when nothing that a manifest could name is left.
+//!
+//! Those five seconds also let other servers notice the deletion, and finish the creations that they have admitted. So
+//! they are kept in full beside other replicas, and beside aggregated servers with objects in namespaces.
 
 use std::{collections::HashMap, time::Duration};
 
@@ -24,8 +27,17 @@ const REMOTE_POLL: Duration = Duration::from_secs(2);
 
 /// The delays of the terminating namespaces.
 pub(super) struct Delays {
-    shortest: Duration,
+    /// Whether no other server shares the store.
+    single: bool,
     by_name: Mutex<HashMap<Str, Delay>>,
+}
+
+/// What aggregated servers have in a namespace.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct RemoteContent {
+    pub(super) objects: usize,
+    /// Whether any of them may keep objects in namespaces, and so may be creating one.
+    pub(super) may_grow: bool,
 }
 
 struct Delay {
@@ -35,13 +47,12 @@ struct Delay {
     lowest: (usize, Instant),
     is_over: bool,
     /// The last count of objects on other servers, and when it was made.
-    remote: Option<(usize, Instant)>,
+    remote: Option<(RemoteContent, Instant)>,
 }
 
 impl Delays {
-    /// Unless the server is `single`, others always get time to observe that a namespace is terminating.
     pub(super) fn new(single: bool) -> Self {
-        Delays { shortest: if single { Duration::ZERO } else { QUIET }, by_name: Mutex::default() }
+        Delays { single, by_name: Mutex::default() }
     }
 
     /// Returns whether a namespace's delay has already ended.
@@ -50,7 +61,9 @@ impl Delays {
     }
 
     /// Records how many objects a namespace has, and returns whether that ends its delay.
-    pub(super) fn observe(&self, (name, uid): (&Str, &str), count: usize, now: Instant) -> bool {
+    pub(super) fn observe(&self, (name, uid): (&Str, &str), local: usize, remote: RemoteContent, now: Instant) -> bool {
+        let count = local + remote.objects;
+        let shortest = if self.single && !remote.may_grow { Duration::ZERO } else { QUIET };
         let new = || Delay { uid: uid.into(), began: now, lowest: (count, now), is_over: false, remote: None };
         let mut by_name = self.by_name.lock();
         let delay = by_name.entry(name.clone()).or_insert_with(new);
@@ -61,18 +74,18 @@ impl Delays {
             delay.lowest = (count, now);
         }
         let (waited, quiet) = (now - delay.began, now - delay.lowest.1);
-        delay.is_over |= waited >= self.shortest && (count == 0 || quiet >= QUIET || waited >= LONGEST);
+        delay.is_over |= waited >= shortest && (count == 0 || quiet >= QUIET || waited >= LONGEST);
         delay.is_over
     }
 
     /// Returns the number of a namespace's objects on other servers, if they were counted recently.
-    pub(super) fn recent_remote(&self, name: &str, uid: &str, now: Instant) -> Option<usize> {
+    pub(super) fn recent_remote(&self, name: &str, uid: &str, now: Instant) -> Option<RemoteContent> {
         let (count, at) = self.by_name.lock().get(name).filter(|delay| delay.uid == uid)?.remote?;
         (now - at < REMOTE_POLL).then_some(count)
     }
 
     /// Records that count for a namespace that has been observed.
-    pub(super) fn note_remote(&self, name: &str, count: usize, now: Instant) {
+    pub(super) fn note_remote(&self, name: &str, count: RemoteContent, now: Instant) {
         if let Some(delay) = self.by_name.lock().get_mut(name) {
             delay.remote = Some((count, now));
         }
@@ -122,11 +135,13 @@ fn has_metadata(object: &[u8], field: &str) -> bool {
 mod tests {
     use super::*;
 
+    const NO_SERVERS: RemoteContent = RemoteContent { objects: 0, may_grow: false };
+
     /// Returns the second at which the delay ends, given the count at each second.
     fn end(single: bool, count: impl Fn(usize) -> usize) -> Option<usize> {
         let (delays, name, start) = (Delays::new(single), Str::from("team"), Instant::now());
         let at = |second: usize| start + Duration::from_secs(second as u64);
-        (0..1000).find(|&second| delays.observe((&name, "uid"), count(second), at(second)))
+        (0..1000).find(|&second| delays.observe((&name, "uid"), count(second), NO_SERVERS, at(second)))
     }
 
     #[test]
@@ -141,11 +156,22 @@ mod tests {
     }
 
     #[test]
+    fn aggregated_servers_get_the_full_delay() {
+        let delays = Delays::new(true);
+        let name = Str::from("team");
+        let start = Instant::now();
+        let empty = RemoteContent { objects: 0, may_grow: true };
+        let is_over = |waited| delays.observe((&name, "uid"), 0, empty, start + waited);
+        assert_eq!([Duration::ZERO, POLL, QUIET].map(is_over), [false, false, true]);
+    }
+
+    #[test]
     fn remote_count_expires() {
         let (delays, name, now) = (Delays::new(true), Str::from("team"), Instant::now());
-        delays.observe((&name, "uid"), 3, now);
-        delays.note_remote("team", 3, now);
-        assert_eq!(delays.recent_remote("team", "uid", now + POLL), Some(3));
+        let remote = RemoteContent { objects: 3, may_grow: true };
+        delays.observe((&name, "uid"), 0, remote, now);
+        delays.note_remote("team", remote, now);
+        assert_eq!(delays.recent_remote("team", "uid", now + POLL), Some(remote));
         assert_eq!(delays.recent_remote("team", "uid", now + REMOTE_POLL), None);
         assert_eq!(delays.recent_remote("team", "other", now), None);
     }
@@ -153,8 +179,8 @@ mod tests {
     #[test]
     fn recreated_namespace_waits_again() {
         let (delays, name, now) = (Delays::new(true), Str::from("team"), Instant::now());
-        assert!(delays.observe((&name, "old"), 0, now));
+        assert!(delays.observe((&name, "old"), 0, NO_SERVERS, now));
         assert!(delays.is_over("team", "old") && !delays.is_over("team", "new"));
-        assert!(!delays.observe((&name, "new"), 1, now + LONGEST));
+        assert!(!delays.observe((&name, "new"), 1, NO_SERVERS, now + LONGEST));
     }
 }

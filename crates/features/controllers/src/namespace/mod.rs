@@ -19,7 +19,7 @@ use apimachinery::{
 };
 use conditions::Conditions;
 use content::{Content, Deleted};
-use delay::Delays;
+use delay::{Delays, RemoteContent};
 use generic_server::{pipeline::client::segment, table::Lookup};
 use registry::{features::FeatureGate, read_error};
 use remaining::Watchers;
@@ -153,23 +153,29 @@ impl Controller {
         }
         let local: usize = self.shared.kinds.list().in_namespaces().iter().map(|kind| delay::count(kind, name)).sum();
         if let Some(remote) = self.delays.recent_remote(name, uid, Instant::now()) {
-            return !self.delays.observe((name, uid), local + remote, Instant::now());
+            return !self.delays.observe((name, uid), local, remote, Instant::now());
         }
         let remote = self.count_remote(name).await;
-        let is_over = self.delays.observe((name, uid), local + remote, Instant::now());
+        let is_over = self.delays.observe((name, uid), local, remote, Instant::now());
         self.delays.note_remote(name, remote, Instant::now());
         !is_over
     }
 
     /// Counts a namespace's objects on other servers. Failures are left for the deletion to report.
-    async fn count_remote(&self, name: &str) -> usize {
-        let found = remote::discover(&self.client, &self.shared.kinds, &[Verb::List, Verb::Delete]).await;
-        let mut count = 0;
-        for resource in found.unwrap_or_default().resources.iter().filter(|resource| resource.namespaced) {
-            let items = self.client.list_metadata(&resource.collection(name)).await.unwrap_or_default();
-            count += items.iter().filter(|item| !Meta::of(item).is_terminating()).count();
+    async fn count_remote(&self, name: &str) -> RemoteContent {
+        let Ok(found) = remote::discover(&self.client, &self.shared.kinds, &[Verb::Delete]).await else {
+            return RemoteContent { objects: 0, may_grow: true };
+        };
+
+        let mut content = RemoteContent { objects: 0, may_grow: found.unknown().is_some() };
+        for resource in found.resources.iter().filter(|resource| resource.namespaced) {
+            content.may_grow = true;
+            if resource.verbs.contains(Verb::List) {
+                let items = self.client.list_metadata(&resource.collection(name)).await.unwrap_or_default();
+                content.objects += items.iter().filter(|item| !Meta::of(item).is_terminating()).count();
+            }
         }
-        count
+        content
     }
 
     /// Ensures that the phase is `Terminating` and returns the resulting namespace.
@@ -250,6 +256,10 @@ impl Controller {
                 pass.note(Some(kind), kind.group_resource(), content.delete(kind).await);
             }
             self.delete_remote_content(&content, &mut pass).await;
+        }
+        // A group version that has moved during the pass may have been emptied in neither place.
+        if self.shared.kinds.list().routing != list.routing {
+            pass.errors.push("an APIService has changed while the content was deleted".to_owned());
         }
         let mut changed = namespace.clone();
         pass.conditions.write(&mut changed, waits);

@@ -12,7 +12,6 @@ use std::{
 use apimachinery::{
     Map, Str, Value,
     fields::items,
-    json::scan,
     meta::{GroupResource, status::Status},
     request::Verb,
 };
@@ -22,7 +21,7 @@ use parking_lot::Mutex;
 use supervisor::WeakMap;
 use tokio::{sync::Semaphore, task::JoinSet, time::timeout};
 
-use super::{API_SERVICES, with_later_charges};
+use super::with_later_charges;
 use crate::{client::Client, context::ControllerContext, kinds::List, objects::Key, remote, workqueue::Queue};
 
 /// The verbs that a resource needs to be counted (same as upstream).
@@ -79,7 +78,7 @@ impl Lists {
         let hard = quota.at(&["spec", "hard"]).and_then(Value::as_object);
         let mut names = Recount::counted_by_name(hard.into_iter().flat_map(Map::keys).map(Str::as_str));
         names.retain(|name| kinds.resource(name.as_ref()).is_none());
-        names.retain(|name| may_be_aggregated(kinds, &name.group));
+        names.retain(|name| kinds.routing.has_group(&name.group));
         let mut aggregated = Aggregated { listed: Vec::new(), pending: Vec::new(), unknown: Vec::new() };
         let mut earlier = self.slow.lock().remove(key).unwrap_or_default();
         if names.is_empty() {
@@ -176,18 +175,6 @@ impl Aggregated {
             }
         }
     }
-}
-
-/// Returns whether an APIService of the group may name a Service.
-fn may_be_aggregated(kinds: &List, group: &str) -> bool {
-    let Some(services) = kinds.resource(API_SERVICES) else { return false };
-    let Ok(snapshot) = services.lister.cache().synced() else { return true };
-    let of_group = snapshot.range("", None).filter(|service| service.key().ends_with(group));
-    of_group.filter_map(|service| service.object()).any(|service| {
-        let json = service.json();
-        scan::text(&json, &["spec", "group"]).as_deref() == Some(group)
-            && scan::field(&json, &["spec", "service", "name"]).is_some()
-    })
 }
 
 async fn objects_in(client: &Client, collection: &str) -> Result<usize, Status> {

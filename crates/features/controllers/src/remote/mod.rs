@@ -1,12 +1,14 @@
 //! Finds the resources of aggregated API servers through the server chain's discovery.
 
+mod object;
+
 use apimachinery::{
     Str, Value,
     fields::items,
     meta::{GroupResource, GvrRef, status::Status},
     request::{Verb, Verbs},
 };
-use generic_server::pipeline::client::segment;
+use generic_server::{discovery::Resources, pipeline::client::segment};
 
 use crate::{
     client::Client,
@@ -24,6 +26,8 @@ pub(crate) struct Resource {
     pub(crate) kind: Str,
     pub(crate) namespaced: bool,
     pub(crate) verbs: Verbs,
+    /// Whether discovery lists a scale subresource.
+    pub(crate) has_scale: bool,
 }
 
 impl Resource {
@@ -79,26 +83,23 @@ fn failure<'a>(stale: impl Iterator<Item = &'a Str>) -> Option<String> {
 /// Discovers the resources of other servers that support these verbs.
 pub(crate) async fn discover(client: &Client, kinds: &Kinds, wanted: &[Verb]) -> Result<Found, Status> {
     let document = client.get("/apis", AGGREGATED).await?;
-    Ok(read(&document, wanted, |group, version| kinds.has_version(group, version)))
+    Ok(read(&document, wanted, |group, version| kinds.is_local(group, version)))
 }
 
-/// Asks the server of a group version for the collection of a kind. Returns its plural name and whether it is
-/// namespaced, or `None` if it is not served.
-pub(crate) async fn find(
-    client: &Client,
-    group: &str,
-    version: &str,
-    kind: &str,
-) -> Result<Option<(Str, bool)>, Status> {
+/// Asks the server of a group version for the resources that have a kind. Several may share one, such as a resource that
+/// stores objects and one that only previews them. Those that cannot be read are left out, unless there is no other.
+pub(crate) async fn find(client: &Client, group: &str, version: &str, kind: &str) -> Result<Vec<Resource>, Status> {
     let list = match client.get(&format!("/apis/{}/{}", segment(group), segment(version)), "application/json").await {
-        Err(status) if status.is_not_found() => return Ok(None),
+        Err(status) if status.is_not_found() => return Ok(Vec::new()),
         list => list?,
     };
-    Ok(items(&list, &["resources"]).iter().find_map(|resource| {
-        let plural = resource.str_at(&["name"]).filter(|name| !name.contains('/'))?;
-        let is_namespaced = resource.get("namespaced").and_then(Value::as_bool).unwrap_or(false);
-        names_kind(kind, resource.str_at(&["kind"])?).then(|| (plural.into(), is_namespaced))
-    }))
+
+    let resources = Resources::from_list(list.get("resources").unwrap_or(&Value::Null)).aggregated;
+    let all = resources.as_array().unwrap_or_default().iter().map(|resource| resource_of(group, version, resource));
+    let (readable, unreadable): (Vec<_>, Vec<_>) = all
+        .filter(|resource| names_kind(kind, &resource.kind))
+        .partition(|resource| resource.verbs.contains(Verb::Get) || resource.verbs.contains(Verb::List));
+    Ok(if readable.is_empty() { unreadable } else { readable })
 }
 
 fn read(document: &Value, wanted: &[Verb], is_local: impl Fn(&str, &str) -> bool) -> Found {
@@ -139,6 +140,7 @@ fn resource_of(group: &str, version: &str, resource: &Value) -> Resource {
         kind: text(&["responseKind", "kind"]),
         namespaced: resource.str_at(&["scope"]) == Some("Namespaced"),
         verbs: Verbs::of(&verbs),
+        has_scale: items(resource, &["subresources"]).iter().any(|it| it.str_at(&["subresource"]) == Some("scale")),
     }
 }
 
