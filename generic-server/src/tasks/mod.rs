@@ -6,6 +6,7 @@ mod supervisor;
 use std::{future::Future, pin::Pin, sync::Arc};
 
 use registry::Lister;
+use storage::{RestoreLog, RestoredKeys};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -87,7 +88,8 @@ impl Task {
     }
 
     /// Runs the task anew after each restore of a lister's store, as a server that starts from the restored state would.
-    /// A run that is under way is dropped before a live restore commits.
+    /// A run that is under way is dropped before a live restore commits. A run that has ended is not repeated after
+    /// `undelete`, because that must bring back nothing but its own objects.
     #[must_use]
     pub fn repeated_after_restores(mut self, lister: &Arc<Lister>) -> Self {
         let (run, lister) = (Arc::new(self.run), lister.clone());
@@ -122,9 +124,18 @@ pub fn for_reads(tasks: Vec<Task>) -> Vec<Task> {
 }
 
 async fn repeat(run: Arc<Run>, lister: Arc<Lister>, context: TaskContext) -> TaskResult {
+    let mut has_ended = false;
+    let mut log: Option<RestoreLog> = None;
     while let Some(hold) = context.cancel.run_until_cancelled(lister.hold_restores()).await {
+        if log.take().map(RestoreLog::into_keys) == Some(RestoredKeys::All) {
+            has_ended = false;
+        }
+
         let once = async {
-            run(context.clone()).await?;
+            if !has_ended {
+                run(context.clone()).await?;
+                has_ended = true;
+            }
             context.ready();
             context.cancelled().await;
             Ok(())
@@ -133,6 +144,7 @@ async fn repeat(run: Arc<Run>, lister: Arc<Lister>, context: TaskContext) -> Tas
             ended = once => return ended,
             () = hold.interrupted() => {}
         }
+        log = Some(hold.release());
     }
     Ok(())
 }

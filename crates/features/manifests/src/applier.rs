@@ -1,9 +1,14 @@
 //! Applies the manifests that have changed, and keeps those that the server has not accepted yet.
 
-use std::{collections::HashMap, sync::OnceLock, time::Duration};
+use std::{
+    collections::{HashMap, HashSet},
+    sync::OnceLock,
+    time::Duration,
+};
 
 use apimachinery::meta::Status;
 use futures_util::{StreamExt as _, stream};
+use storage::RestoredKeys;
 use tokio::time::{Instant, sleep};
 use validate::{
     Finding,
@@ -42,6 +47,8 @@ struct Applied {
     hash: String,
     file: String,
     uid: String,
+    /// The object's key in the store, unless an aggregated server keeps the object.
+    store_key: Option<String>,
 }
 
 /// What has become of a manifest that the server has not refused.
@@ -79,6 +86,17 @@ impl Applier {
         self.reader = std::mem::take(&mut contents.reader);
     }
 
+    /// Forgets that restored objects have been applied, so that the next update makes their manifests pending.
+    pub(crate) fn forget(&mut self, restored: RestoredKeys) {
+        match restored {
+            RestoredKeys::All => *self = Applier::default(),
+            RestoredKeys::Only(keys) => {
+                let keys: HashSet<&str> = keys.iter().map(|key| &**key).collect();
+                self.applied.retain(|_, applied| applied.store_key.as_deref().is_none_or(|key| !keys.contains(key)));
+            }
+        }
+    }
+
     /// Returns whether all documents of a file are in effect, so that it need not be parsed again.
     pub(crate) fn has_applied(&self, file: &Summary) -> bool {
         file.objects.iter().all(|object| self.applied.get(&object.key).is_some_and(|it| it.hash == object.hash))
@@ -105,7 +123,9 @@ impl Applier {
                 let findings = match result {
                     Ok(Sent::Withheld(obstacle)) => vec![obstacle],
                     Ok(Sent::Applied(uid, warnings)) => {
-                        self.applied.insert(key.clone(), Applied { hash: hash.clone(), file: file.clone(), uid });
+                        let store_key = client.store_key(key);
+                        let applied = Applied { hash: hash.clone(), file: file.clone(), uid, store_key };
+                        self.applied.insert(key.clone(), applied);
                         warnings.into_iter().map(warning).collect()
                     }
                     Err(status) => {

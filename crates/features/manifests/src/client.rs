@@ -38,6 +38,7 @@ use validate::{
 };
 
 use crate::{
+    key::Key,
     marks::{Mark, Marks, Seen},
     ownership,
 };
@@ -169,6 +170,12 @@ impl Client {
             let slash = if row.group.is_empty() { "" } else { "/" };
             (format!("{}{slash}{}", row.group, row.version), lister.clone())
         }))
+    }
+
+    /// Returns an object's key in the store, if this server stores its kind.
+    pub(crate) fn store_key(&self, (kind, namespace, name): &Key) -> Option<String> {
+        let (_, lister) = self.stored(kind).ok()??;
+        Some(lister.key(namespace, name))
     }
 
     /// Deletes an object and its dependents, unless it has been replaced or changed since it had this metadata.

@@ -14,6 +14,7 @@ use generic_server::{
     tasks::{State, Task, TaskContext, TaskResult, Tasks},
 };
 use parking_lot::Mutex;
+use registry::Lister;
 use tokio::{
     sync::Notify,
     task::{JoinError, spawn_blocking},
@@ -102,11 +103,15 @@ impl ManifestsDir {
         Ok(Arc::new(directory))
     }
 
-    /// Returns the task, which waits for [`connect`](Self::connect).
-    pub fn task(self: Arc<Self>) -> Task {
+    /// Returns the task, which waits for [`connect`](Self::connect). `lister` is any lister of the server's store.
+    pub fn task(self: Arc<Self>, lister: Arc<Lister>) -> Task {
         let run = move |context: TaskContext| {
             let this = self.clone();
-            async move { context.cancel_token().run_until_cancelled(this.follow(&context)).await.unwrap_or(Ok(())) }
+            let lister = lister.clone();
+            async move {
+                let following = this.follow_across_restores(&context, &lister);
+                context.cancel_token().run_until_cancelled(following).await.unwrap_or(Ok(()))
+            }
         };
         // A replica that is leaving must not overwrite what its successor applies.
         Task::new(TASK, run).ending_early()
@@ -127,17 +132,32 @@ impl ManifestsDir {
         self.leftovers.lock().clone()
     }
 
-    async fn follow(&self, context: &TaskContext) -> TaskResult {
+    /// Pauses during each restore, and then applies the manifests of the restored objects again.
+    async fn follow_across_restores(&self, context: &TaskContext, lister: &Lister) -> TaskResult {
+        let mut applier = Applier::default();
+        let mut hold = lister.hold_restores().await;
+        loop {
+            tokio::select! {
+                ended = self.follow(context, &mut applier) => return ended,
+                () = hold.interrupted() => {}
+            }
+
+            let log = hold.release();
+            hold = lister.hold_restores().await;
+            applier.forget(log.into_keys());
+        }
+    }
+
+    async fn follow(&self, context: &TaskContext, applier: &mut Applier) -> TaskResult {
         let (client, marks) = self.bootstrapped().await;
         let changed = Arc::new(Notify::new());
         let (path, notify) = (self.path.clone(), changed.clone());
         let _subscription = reload::on_change(move || contents::stamp(&path), move || notify.notify_one());
         let initial = self.initial.lock().take();
-        let mut applier = Applier::default();
         let mut pruner = Pruner::new(client, marks, &self.path, self.prunes);
         let mut contents = match initial {
             Some(contents) => contents,
-            None => self.settled(&applier, Summaries::new()).await?,
+            None => self.settled(applier, Summaries::new()).await?,
         };
         loop {
             applier.update(&mut contents);
@@ -150,10 +170,10 @@ impl ManifestsDir {
                 tried.notify_one();
             };
             tokio::select! {
-                never = self.work(&contents, &mut applier, &mut pruner, &on_tried) => match never {},
+                never = self.work(&contents, applier, &mut pruner, &on_tried) => match never {},
                 () = tried.notified().then(|()| self.change(&contents, &changed)) => {}
             }
-            contents = self.settled(&applier, std::mem::take(&mut contents.summaries)).await?;
+            contents = self.settled(applier, std::mem::take(&mut contents.summaries)).await?;
         }
     }
 

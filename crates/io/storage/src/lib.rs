@@ -48,4 +48,4 @@ pub use member_health::MemberHealth;
 pub use member_reader::MemberReader;
 pub use memory::Memory;
 pub use read_only::read_only;
-pub use restores::{RestoreGate, RestoreHold};
+pub use restores::{RestoreGate, RestoreHold, RestoreLog, RestoredKeys};

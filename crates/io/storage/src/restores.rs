@@ -5,16 +5,30 @@
 
 use std::sync::Arc;
 
-use tokio::sync::{OwnedRwLockReadGuard, OwnedRwLockWriteGuard, RwLock, watch};
+use tokio::sync::{
+    OwnedRwLockReadGuard, OwnedRwLockWriteGuard, RwLock,
+    broadcast::{self, error::TryRecvError},
+    watch,
+};
 
 use crate::Epoch;
 
+/// The number of restores that a [`RestoreLog`] tells apart. More count as a restore of all keys.
+const LOG_CAPACITY: usize = 64;
+
 /// The gate that a store's restores pass. Clones share it.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub struct RestoreGate {
     holds: Arc<RwLock<()>>,
     /// The number of restores that are waiting or running.
     restores: watch::Sender<usize>,
+    log: broadcast::Sender<RestoredKeys>,
+}
+
+impl Default for RestoreGate {
+    fn default() -> Self {
+        RestoreGate { holds: Arc::default(), restores: Default::default(), log: broadcast::Sender::new(LOG_CAPACITY) }
+    }
 }
 
 impl RestoreGate {
@@ -23,11 +37,24 @@ impl RestoreGate {
         // This cannot fail: `self` is the sender.
         let _ = self.restores.subscribe().wait_for(|restores| *restores == 0).await;
         let _held = self.holds.clone().read_owned().await;
-        RestoreHold { _held, restores: self.restores.clone(), epoch: Epoch::default() }
+        RestoreHold { _held, restores: self.restores.clone(), log: self.log.clone(), epoch: Epoch::default() }
     }
 
-    /// Interrupts all holds and waits until they are dropped.
+    /// Begins a restore of all keys. Interrupts all holds and waits until they are dropped.
     pub(crate) async fn enter(&self) -> Restoring {
+        let restoring = self.interrupt_holds().await;
+        self.record(RestoredKeys::All);
+        restoring
+    }
+
+    /// Tells the owners of the interrupted holds what has been restored. Call it before [`Restoring`] is dropped.
+    pub(crate) fn record(&self, keys: RestoredKeys) {
+        // An error only means that nobody keeps a log.
+        let _ = self.log.send(keys);
+    }
+
+    /// Interrupts all holds and waits until they are dropped. The caller must [`record`](Self::record) what it restores.
+    pub(crate) async fn interrupt_holds(&self) -> Restoring {
         self.restores.send_modify(|restores| *restores += 1);
         let mut restoring = Restoring { alone: None, restores: self.restores.clone() };
         restoring.alone = Some(self.holds.clone().write_owned().await);
@@ -40,6 +67,7 @@ impl RestoreGate {
 pub struct RestoreHold {
     _held: OwnedRwLockReadGuard<()>,
     restores: watch::Sender<usize>,
+    log: broadcast::Sender<RestoredKeys>,
     epoch: Epoch,
 }
 
@@ -61,6 +89,45 @@ impl RestoreHold {
             // This cannot fail: `self` has a sender.
             _ = restores.wait_for(|restores| *restores > 0) => {}
             () = self.epoch.ended() => {}
+        }
+    }
+
+    /// Drops the hold, and starts a log of the restores that follow.
+    pub fn release(self) -> RestoreLog {
+        RestoreLog { entries: self.log.subscribe(), epoch: self.epoch }
+    }
+}
+
+/// The keys that restores may have changed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum RestoredKeys {
+    /// The store has been restored to a snapshot.
+    All,
+    /// These keys were absent, and have been added.
+    Only(Vec<Arc<str>>),
+}
+
+/// The restores since a hold was released.
+#[derive(Debug)]
+pub struct RestoreLog {
+    entries: broadcast::Receiver<RestoredKeys>,
+    epoch: Epoch,
+}
+
+impl RestoreLog {
+    /// Returns the keys of all those restores. Take the next hold first, so that no restore is under way.
+    pub fn into_keys(mut self) -> RestoredKeys {
+        if self.epoch.is_over() {
+            return RestoredKeys::All;
+        }
+
+        let mut keys = Vec::new();
+        loop {
+            match self.entries.try_recv() {
+                Ok(RestoredKeys::Only(added)) => keys.extend(added),
+                Ok(RestoredKeys::All) | Err(TryRecvError::Lagged(_)) => return RestoredKeys::All,
+                Err(TryRecvError::Empty | TryRecvError::Closed) => return RestoredKeys::Only(keys),
+            }
         }
     }
 }
@@ -112,6 +179,24 @@ mod tests {
         assert!(!hold.is_void() && poll(pin!(hold.interrupted())).is_pending());
         epoch.end();
         assert!(hold.is_void() && poll(pin!(hold.interrupted())).is_ready());
+        assert_eq!(hold.release().into_keys(), RestoredKeys::All);
+    }
+
+    #[tokio::test]
+    async fn log_tells_additions_from_restores() {
+        let gate = RestoreGate::default();
+        let only = |keys: &[&str]| RestoredKeys::Only(keys.iter().map(|key| Arc::from(*key)).collect());
+        let additions = gate.hold().await.release();
+        let all = gate.hold().await.release();
+        for key in ["a", "b"] {
+            let _restoring = gate.interrupt_holds().await;
+            gate.record(only(&[key]));
+        }
+        assert_eq!(additions.into_keys(), only(&["a", "b"]));
+
+        drop(gate.enter().await);
+        assert_eq!(all.into_keys(), RestoredKeys::All);
+        assert_eq!(gate.hold().await.release().into_keys(), only(&[]));
     }
 
     #[tokio::test]

@@ -72,7 +72,7 @@ pub(crate) async fn assemble<'a>(
     let aggregator = assembly.aggregator(&storage, &access, core.server.clone())?;
     storage.share_watch_floor([&extensions.definitions, &aggregator.registry]);
     let (controllers, pipeline_slot) = assembly.controllers(&storage, &extensions, token_keys.clone())?;
-    let applying = manifests.clone().map(|it| it.task().repeated_after_restores(extensions.definitions.lister()));
+    let applying = manifests.clone().map(|it| it.task(extensions.definitions.lister().clone()));
     let tasks = [core.tasks, extensions.tasks, aggregator.tasks, controllers];
     let tasks = tasks.into_iter().flatten().chain(applying).collect();
 
