@@ -16,7 +16,7 @@ use super::{
     room::Shortage,
     writer::Writer,
 };
-use crate::{Error, growth::Demand, restores::Restoring};
+use crate::{Error, RestoredKeys, growth::Demand, restores::Restoring};
 
 /// The time in which keys are added. Every [`RestoreHold`](crate::RestoreHold) waits until it is dropped.
 pub struct Addition {
@@ -28,7 +28,8 @@ impl Embedded {
     /// Interrupts every hold, and waits until they are dropped and the writes that their owners have sent are done.
     #[boxed::future]
     pub async fn begin_addition(&self) -> Result<Addition, Error> {
-        let addition = Addition { shared: self.shared.clone(), _restoring: self.shared.restore_gate.enter().await };
+        let addition =
+            Addition { shared: self.shared.clone(), _restoring: self.shared.restore_gate.interrupt_holds().await };
         addition.commit(Vec::new()).await?;
         Ok(addition)
     }
@@ -66,9 +67,12 @@ impl Addition {
             let sum = format::value_sum(&value);
             (key, Some((value, sum)))
         };
+        let keys = values.iter().map(|(key, _)| key.clone()).collect();
         let (answer, answered) = oneshot::channel();
         self.shared.queue.push(Request::Add { writes: values.into_iter().map(summed).collect(), answer }).await?;
-        answered.await.unwrap_or_else(|_| Err(Error::Unavailable("the writer thread exited".into())))
+        answered.await.unwrap_or_else(|_| Err(Error::Unavailable("the writer thread exited".into())))?;
+        self.shared.restore_gate.record(RestoredKeys::Only(keys));
+        Ok(())
     }
 }
 
