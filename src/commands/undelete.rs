@@ -38,7 +38,7 @@ const OWN: &[Flag] = &[
     Flag::new("generation", ValueKind::String, "", "With a URL that has branches: the one to use."),
     Flag::new("at", ValueKind::String, "", "The time to bring back. Unset: just before the deletion began."),
     Flag::new("revision", ValueKind::String, "", "The resourceVersion to bring back, in place of --at."),
-    Flag::new("revive-access", ValueKind::Bool, "", "Bring back accounts, token Secrets, roles and bindings from an earlier moment too."),
+    Flag::new("revive-access", ValueKind::Bool, "", "Bring back accounts, token Secrets, roles and bindings even if their access may have been withdrawn."),
     Flag::new("allow-lost-volumes", ValueKind::Bool, "", "Bring back claims whose volumes are gone, will be erased or name other claims."),
     Flag::new("dry-run", ValueKind::Bool, "", "Only print the plan."),
 ];

@@ -1,5 +1,6 @@
 //! `kube-apiserver undelete`. The oracle is a round trip: delete, undo and compare.
 
+mod access;
 mod obstacles;
 mod sources;
 

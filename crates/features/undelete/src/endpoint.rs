@@ -31,6 +31,7 @@ use crate::{
     present::Present,
     refusal, selection,
     values::{Layout, Past},
+    withdrawals::{self, AccessFates},
 };
 
 /// The number of plans that are tried while clients create the same objects.
@@ -100,12 +101,14 @@ impl Undelete {
             };
             let sent = snapshot.map(open).transpose()?;
             let past = sent.as_ref().unwrap_or(&own);
-            let mut chosen = moment::choose(past, &order, &target, live.as_deref())?;
-            if chosen.is_just_before && sent.is_some() {
-                chosen.is_just_before = !moment::has_later_deletion(&own, &target, chosen.revision)?;
-            }
+            let chosen = moment::choose(past, &order, &target, live.as_deref())?;
             let selection = selection::select(past, &order, &target, chosen.revision)?;
-            Ok(Job { order, target, chosen, selection })
+            let access_fates = if order.revives_access {
+                AccessFates::new()
+            } else {
+                withdrawals::find(&own, &selection.objects, chosen.revision)?
+            };
+            Ok(Job { order, target, chosen, selection, access_fates })
         };
         spawn_blocking(read).await.map_err(Status::internal_error)?
     }

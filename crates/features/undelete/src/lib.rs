@@ -1,11 +1,13 @@
 //! `kube-apiserver undelete`: brings back a deleted namespace or CRD, and changes nothing that exists.
 //!
 //! The command sends an [`Order`], with a snapshot or a backup if the store's own history does not reach back. The
-//! server does the rest. It finds the `moment`, and reads the `selection` of objects that the deletion has taken. It then
-//! stops the controllers as for a restore, so that the present holds still, makes a [`Plan`] against it (`planner`), and
-//! writes the stored values again in one commit. They are not decoded and encoded again, so nothing in them changes.
+//! server does the rest. It finds the `moment`, and reads the `selection` of objects that the deletion has taken. In its
+//! own history, it looks for `withdrawals` of the access among them. It then stops the controllers as for a restore, so
+//! that the present holds still, makes a [`Plan`] against it (`planner`), and writes the stored values again in one
+//! commit. They are not decoded and encoded again, so nothing in them changes.
 
 mod endpoint;
+mod lifetimes;
 mod moment;
 mod object;
 mod order;
@@ -14,6 +16,7 @@ mod planner;
 mod present;
 mod selection;
 mod values;
+mod withdrawals;
 
 pub use endpoint::Undelete;
 pub use order::{Kind, Moment, Order, PATH};

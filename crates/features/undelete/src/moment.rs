@@ -20,7 +20,7 @@ use crate::{
 pub(crate) struct Chosen {
     pub(crate) revision: Revision,
     pub(crate) time: Option<String>,
-    /// Whether nothing has happened to the object since, but its deletion. No access can then have been withdrawn.
+    /// Whether the source has nothing later of the object but its deletion.
     pub(crate) is_just_before: bool,
     /// The revisions just before the other deletions in the source.
     pub(crate) other_deletions: Vec<Revision>,
@@ -94,11 +94,6 @@ pub(crate) fn choose(past: &Past, order: &Order, target: &Place, live: Option<&s
     let time = timeline.times.iter().rfind(|(written, time)| *written <= revision && *time != 0);
     let time = time.map(|(_, time)| Timestamp::from(UNIX_EPOCH + Duration::from_micros(*time)).text(TimeForm::Micros));
     Ok(Chosen { revision, time, is_just_before, other_deletions })
-}
-
-/// Returns whether a history has a deletion of the object that began later than just after a revision.
-pub(crate) fn has_later_deletion(past: &Past, target: &Place, revision: Revision) -> Result<bool, Status> {
-    Ok(Timeline::read(past, target)?.deletions().into_iter().flatten().any(|before| before > revision))
 }
 
 /// Returns the 410 of a source that begins too late.

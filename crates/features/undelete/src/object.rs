@@ -12,6 +12,12 @@ use bytes::Bytes;
 pub(crate) const NAMESPACES: GrRef<'static> = GrRef::new("", "namespaces");
 pub(crate) const DEFINITIONS: GrRef<'static> = GrRef::new("apiextensions.k8s.io", "customresourcedefinitions");
 pub(crate) const SERVICES: GrRef<'static> = GrRef::new("", "services");
+pub(crate) const PODS: GrRef<'static> = GrRef::new("", "pods");
+pub(crate) const ACCOUNTS: GrRef<'static> = GrRef::new("", "serviceaccounts");
+pub(crate) const RBAC: &str = "rbac.authorization.k8s.io";
+const SECRETS: GrRef<'static> = GrRef::new("", "secrets");
+const CLUSTER_ROLES: GrRef<'static> = GrRef::new(RBAC, "clusterroles");
+const TOKEN_TYPES: [&str; 2] = ["kubernetes.io/service-account-token", "bootstrap.kubernetes.io/token"];
 
 /// What a key says about its object.
 #[derive(Clone, Debug)]
@@ -66,6 +72,27 @@ impl Content {
 
     pub(crate) fn value(&self) -> Value {
         json::decode(&self.json).unwrap_or_default()
+    }
+
+    /// Returns whether the object is an account, a token, a role or a binding.
+    pub(crate) fn gives_access(&self, place: &Place) -> bool {
+        place.resource.group == RBAC
+            || place.is(ACCOUNTS)
+            || place.is(SECRETS) && TOKEN_TYPES.contains(&&*self.text(&["type"]))
+    }
+
+    /// Returns the lists and maps from which an update can remove access, in an order that is fixed for each resource.
+    pub(crate) fn grants(&self, place: &Place) -> Vec<Value> {
+        if !self.gives_access(place) {
+            return Vec::new();
+        }
+
+        let mut grants = Vec::from(["rules", "subjects", "aggregationRule", "data"].map(|member| self.part(&[member])));
+        // A label can aggregate the rules into other roles.
+        if place.is(CLUSTER_ROLES) {
+            grants.push(self.part(&["metadata", "labels"]));
+        }
+        grants
     }
 
     pub(crate) fn owners(&self) -> Vec<Owner> {

@@ -41,7 +41,7 @@ pub struct Order {
     pub moment: Moment,
     /// Whether the body is a snapshot or a backup to read instead of the store's history.
     pub has_snapshot: bool,
-    /// Whether accounts, tokens, roles and bindings also come back from an earlier moment.
+    /// Whether accounts, tokens, roles and bindings come back even if their access may have been withdrawn.
     pub revives_access: bool,
     /// Whether claims come back although their volumes are lost.
     pub allows_lost_volumes: bool,

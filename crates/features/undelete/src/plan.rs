@@ -14,7 +14,7 @@ pub struct Plan {
     pub revision: Revision,
     /// The time of that revision, if it is known.
     pub time: Option<String>,
-    /// Whether that is the state just before the last deletion began.
+    /// Whether that is the state just before the source's last deletion began.
     pub is_just_before: bool,
     /// The revisions just before the other deletions of that name in the source.
     pub other_deletions: Vec<Revision>,

@@ -11,13 +11,12 @@ use storage::Revision;
 use crate::{
     failed,
     moment::too_short,
-    object::{Content, DEFINITIONS, NAMESPACES, Object, Place, SERVICES},
+    object::{Content, DEFINITIONS, NAMESPACES, Object, PODS, Place, SERVICES},
     order::{Kind, Order},
     values::{Past, Read},
 };
 
 const EVENTS: GrRef<'static> = GrRef::new("", "events");
-const PODS: GrRef<'static> = GrRef::new("", "pods");
 const ENDPOINTS: GrRef<'static> = GrRef::new("", "endpoints");
 const SLICES: GrRef<'static> = GrRef::new("discovery.k8s.io", "endpointslices");
 const SLICE_CONTROLLERS: [&str; 2] = ["endpointslice-controller.k8s.io", "endpointslicemirroring-controller.k8s.io"];

@@ -161,7 +161,7 @@ fn revision_after(output: &str, text: &str) -> String {
 }
 
 #[test]
-fn only_the_last_deletion_gives_access_back() {
+fn earlier_sources_give_no_withdrawn_access_back() {
     let server = start(&[]);
     make_namespace(&server, "team");
     let namespace = server.request("GET", TEAM, None).json();

@@ -119,7 +119,8 @@ fn backup_is_read_with_its_keys_and_gives_no_access_unasked() {
         fs::write(&config, content.to_string()).unwrap();
     };
     use_key(1);
-    server.set_arguments(&["--controllers=*", &format!("--encryption-provider-config={}", config.display())]);
+    let encryption = format!("--encryption-provider-config={}", config.display());
+    server.set_arguments(&["--controllers=*", &encryption]);
     server.run();
     fill(&server, 7);
     let before = without_versions(state(&server, "team"));
@@ -127,13 +128,15 @@ fn backup_is_read_with_its_keys_and_gives_no_access_unasked() {
     delete(&server, TEAM);
     server.terminate();
     use_key(2);
+    server.set_arguments(&["--controllers=*", &encryption, "--etcd-compaction-interval=100ms"]);
     server.run();
+    server.in_the_end("the history ends", || undelete(&server, &["namespace", "team", "--dry-run"]).is_err());
 
     let from = format!("--from={}", file.display());
     let output = undelete(&server, &["namespace", "team", &from]).unwrap();
     assert_has(
         &output,
-        &["earlier than the deletion", "serviceaccounts team/default: it may have been deleted to withdraw"],
+        &["earlier than the deletion", "serviceaccounts team/default: the server's history does not show"],
     );
     assert!(before.keys().any(|path| path.contains("rolebindings")));
     assert!(!state(&server, "team").keys().any(|path| path.contains("rolebindings")));

@@ -8,19 +8,25 @@ use apimachinery::{
     meta::{GrRef, Status},
 };
 
-use crate::{object::Object, present::Present};
+use crate::{
+    object::{ACCOUNTS, Object, RBAC},
+    present::Present,
+    withdrawals::{AccessFate, AccessFates},
+};
 
-const RBAC: &str = "rbac.authorization.k8s.io";
-const ACCOUNTS: GrRef<'static> = GrRef::new("", "serviceaccounts");
-const SECRETS: GrRef<'static> = GrRef::new("", "secrets");
 const BINDINGS: [GrRef<'static>; 2] = [GrRef::new(RBAC, "rolebindings"), GrRef::new(RBAC, "clusterrolebindings")];
-const TOKEN_TYPES: [&str; 2] = ["kubernetes.io/service-account-token", "bootstrap.kubernetes.io/token"];
 
-/// Returns whether an object is an account, a token, a role or a binding.
-pub(super) fn is_granted_by(Object { place, content, .. }: &Object) -> bool {
-    place.resource.group == RBAC
-        || place.is(ACCOUNTS)
-        || place.is(SECRETS) && TOKEN_TYPES.contains(&&*content.text(&["type"]))
+/// Returns why an object comes back only with `--revive-access`, if it does.
+pub(super) fn withdrawal(Object { place, content, .. }: &Object, fates: &AccessFates) -> Option<&'static str> {
+    if !content.gives_access(place) {
+        return None;
+    }
+    match fates.get(&place.key) {
+        Some(AccessFate::Collected) => None,
+        Some(AccessFate::Deleted) => Some("it may have been deleted to withdraw access"),
+        Some(AccessFate::Narrowed) => Some("a later update may have withdrawn access"),
+        Some(AccessFate::Unknown) | None => Some("the server's history does not show whether its access was withdrawn"),
+    }
 }
 
 /// Describes the access that returns, including what the server's remaining bindings give to the accounts.
@@ -55,7 +61,7 @@ pub(super) async fn describe(present: &Present, returning: &[&Object]) -> Result
             place.to_string()
         }
     };
-    Ok(returning.iter().copied().filter(|object| is_granted_by(object)).map(line).collect())
+    Ok(returning.iter().copied().filter(|object| object.content.gives_access(&object.place)).map(line).collect())
 }
 
 /// Returns the kind and name of the reference at a path.

@@ -22,6 +22,7 @@ use crate::{
     present::Present,
     refusal,
     selection::{Selection, is_part_of},
+    withdrawals::AccessFates,
 };
 
 const VOLUMES: GrRef<'static> = GrRef::new("", "persistentvolumes");
@@ -34,6 +35,8 @@ pub(crate) struct Job {
     pub(crate) target: Place,
     pub(crate) chosen: Chosen,
     pub(crate) selection: Selection,
+    /// Empty if the order revives access.
+    pub(crate) access_fates: AccessFates,
 }
 
 /// Works out one plan.
@@ -143,7 +146,7 @@ impl<'a> Planner<'a> {
 
     /// Judges an object by itself, apart from its owners and addresses.
     async fn obstacle(&mut self, object: &Object, schemas: &mut Schemas<'_>) -> Result<Option<Obstacle>, Status> {
-        let (Job { order, target, chosen, selection }, place) = (self.job, &object.place);
+        let (Job { order, target, chosen, selection, access_fates }, place) = (self.job, &object.place);
         let lost = |why: &str| Ok(Some(Obstacle::Lost(why.to_owned())));
         match self.present.get(place).await? {
             Some(found) if found.uid() != object.uid => return lost("it has been created again, and stays as it is"),
@@ -170,8 +173,10 @@ impl<'a> Planner<'a> {
                 ));
             }
         }
-        if !chosen.is_just_before && !order.revives_access && access::is_granted_by(object) {
-            return lost("it may have been deleted to withdraw access; --revive-access brings it back");
+        if !order.revives_access
+            && let Some(why) = access::withdrawal(object, access_fates)
+        {
+            return lost(&format!("{why}; --revive-access brings it back"));
         }
         Ok(schemas.misfit(&mut self.present, object).await?.map(Obstacle::Lost))
     }
