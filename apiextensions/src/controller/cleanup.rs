@@ -19,9 +19,7 @@ use tokio::sync::Notify;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::{
-    definition::{
-        CLEANUP, Condition, Definition, ESTABLISHED, PROTECT, TERMINATING, UNPROTECT, is_true, set_condition,
-    },
+    definition::{CLEANUP, Condition, Definition, ESTABLISHED, TERMINATING, is_true, set_condition},
     serving::{CreateGate, Served},
 };
 
@@ -164,9 +162,10 @@ impl Cleanup {
             }
             // They were created while the deletion was admitted, or it came through a server that does not protect them.
             Stored::Terminating(definition)
-                if !listed.is_empty() && Definition(&definition).protection().unwrap_or(self.protects_all) =>
+                if !listed.is_empty() && Definition(&definition).is_deletion_protected(self.protects_all) =>
             {
-                let why = format!("they are protected; delete them, or set the annotation {PROTECT}={UNPROTECT}");
+                let annotation = Definition(&definition).loss_override();
+                let why = format!("they are protected; delete them, or set the annotation {annotation}");
                 Err(Status::new(403, "Forbidden", why))
             }
             Stored::Terminating(definition) => {

@@ -23,4 +23,6 @@ pub(crate) const CLEANUP: &str = "customresourcecleanup.apiextensions.k8s.io";
 /// The annotation that protects a CRD's objects strictly, or not at all.
 pub(crate) const PROTECT: &str = "kube-apiserver/protect-objects";
 /// Its only value that does not protect them, so that a misspelling loses nothing.
-pub(crate) const UNPROTECT: &str = "false";
+const UNPROTECT: &str = "false";
+/// The annotation that lifts the protection while the CRD has the generation in its value.
+const ALLOW_LOSS: &str = "kube-apiserver/allow-loss";

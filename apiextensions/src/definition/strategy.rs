@@ -2,7 +2,7 @@
 
 use apimachinery::{
     Str, Value, go_text,
-    meta::{Meta, field_error::FieldError},
+    meta::{Meta, MetaMut, field_error::FieldError},
     object,
     patch::apply::ResetFields,
     schema,
@@ -10,7 +10,7 @@ use apimachinery::{
 use registry::resource::{Generation, KindTraits, Strategy, WriteContext};
 
 use super::{
-    CLEANUP,
+    ALLOW_LOSS, CLEANUP, PROTECT, UNPROTECT,
     conditions::{Condition, HAD_WEBHOOK, TERMINATING, outdate_migration, set_condition},
     upgrade, validate,
     view::Definition,
@@ -25,11 +25,27 @@ const TRAITS: KindTraits = KindTraits {
     generation: Generation::Members(&["spec"]),
     knows_standard_finalizers: false,
     allows_unconditional_update: false,
+    keep_on_replace: keep_guard_annotations,
     marks_deletion: true,
     mark_deletion,
     upgrade,
     ..KindTraits::PLAIN
 };
+
+/// Keeps strict protection and an allowed loss, because operators replace their CRDs with copies that lack both.
+///
+/// Differs: upstream knows neither annotation.
+fn keep_guard_annotations(new: &mut Value, old: &Value) {
+    let stored = Meta::of(old);
+    let strict = stored.annotation(PROTECT).filter(|value| *value != UNPROTECT);
+    for (key, value) in [(PROTECT, strict), (ALLOW_LOSS, stored.annotation(ALLOW_LOSS))] {
+        if let Some(value) = value
+            && Meta::of(new).annotation(key).is_none()
+        {
+            MetaMut::of(new).set_annotation(key, value);
+        }
+    }
+}
 
 fn upgrade(definition: &mut Value) {
     if definition.str_at(&["apiVersion"]) == Some(upgrade::V1BETA1) {

@@ -2,7 +2,7 @@
 
 use apimachinery::{Str, Value, meta::Meta};
 
-use super::{CLEANUP, PROTECT, UNPROTECT};
+use super::{ALLOW_LOSS, CLEANUP, PROTECT, UNPROTECT};
 
 /// The names of a resource, as in spec.names and status.acceptedNames.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -100,6 +100,22 @@ impl<'a> Definition<'a> {
     /// Returns whether the CRD's objects are protected strictly or not at all, or `None` if it leaves that to the server.
     pub(crate) fn protection(self) -> Option<bool> {
         Meta::of(self.0).annotation(PROTECT).map(|value| value != UNPROTECT)
+    }
+
+    /// Returns whether the CRD's annotation allows a loss while the stored CRD is `stored`, which may be this one.
+    pub(crate) fn allows_loss_of(self, stored: Definition<'_>) -> bool {
+        let allowed = Meta::of(self.0).annotation(ALLOW_LOSS).and_then(|generation| generation.parse::<i64>().ok());
+        allowed == Some(Meta::of(stored.0).generation())
+    }
+
+    /// Returns the `KEY=VALUE` of the annotation that allows a loss until this stored CRD's spec changes.
+    pub(crate) fn loss_override(self) -> String {
+        format!("{ALLOW_LOSS}={}", Meta::of(self.0).generation())
+    }
+
+    /// Returns whether the objects must not be deleted with this stored CRD. `protects_all` is the server's default.
+    pub(crate) fn is_deletion_protected(self, protects_all: bool) -> bool {
+        self.protection().unwrap_or(protects_all) && !self.allows_loss_of(self)
     }
 
     pub(crate) fn namespaced(self) -> bool {

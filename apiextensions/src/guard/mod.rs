@@ -26,10 +26,10 @@ use registry::{
     admission::{Admission, Attributes, Operation, OperationOptions, Steps},
 };
 
-use self::scan::{Judgment, judge, scan};
+use self::scan::{Deadline, Judgment, judge, scan};
 use crate::{
-    definition::{Definition, PROTECT, UNPROTECT},
-    impact::{CrdChange, Impact, Webhooks, is_additive},
+    definition::{Definition, PROTECT},
+    impact::{Checks, CrdChange, Impact, Webhooks, is_additive},
     serving::{Dependencies, idle_lister, is_migrated, unserved_webhook},
 };
 
@@ -129,7 +129,9 @@ impl Guard {
                 a.name
             ));
         }
-        let is_exempt = annotation == Some(false);
+
+        let allows_loss = [new, old].into_iter().any(|crd| Definition(crd).allows_loss_of(Definition(old)));
+        let is_exempt = annotation == Some(false) || allows_loss;
         if is_exempt && !self.safeguards.warns || old.get("spec") == new.get("spec") {
             return Ok(());
         }
@@ -145,8 +147,14 @@ impl Guard {
             }
             return Ok(());
         }
-        let impact = if annotation.unwrap_or(self.safeguards.protects_all) {
-            let impact = self.protected_impact(&lister, &a.user.name, &change, Definition(old), Definition(new)).await;
+
+        // The first pass looks only for what is refused, so that the warnings cannot use up its time.
+        let is_strict = !is_exempt && annotation.unwrap_or(self.safeguards.protects_all);
+        let checks = if is_strict { Checks::LOSSES } else { Checks::STORAGE };
+        let deadline = Deadline::after(if is_strict { MAX_PROTECTION_TIME } else { MAX_CHECK_TIME });
+        let user = &a.user.name;
+        let mut impact = if is_strict {
+            let impact = self.strict_losses(&lister, user, deadline, &change, Definition(old), Definition(new)).await;
             if impact.loses_data() || !impact.is_complete() {
                 let harm = if impact.loses_data() { LOSES_DATA } else { "not all of them could be checked" };
                 let details = if may_list { format!(": {}", impact.sentences("").join("; ")) } else { String::new() };
@@ -155,7 +163,7 @@ impl Guard {
             impact
         } else {
             // No webhook is called, since installers stop it while they upgrade its CRDs.
-            let Judgment { impact, proven_losses } = judge(&lister, &a.user.name, MAX_CHECK_TIME, &change, None).await;
+            let Judgment { impact, proven_losses } = judge(&lister, user, deadline, &change, checks, None).await;
             if !is_exempt && proven_losses.loses_data() {
                 let losses = if may_list {
                     proven_losses.sentences("")
@@ -166,24 +174,32 @@ impl Guard {
             }
             impact
         };
-        if self.safeguards.warns {
-            let prefix = format!("{}: ", a.name);
-            if may_list {
-                warnings.extend(impact.sentences(&prefix));
-            } else {
-                warnings.extend(impact.anonymous_gaps().iter().map(|gap| format!("{prefix}{gap}")));
-                if a.dry_run {
-                    warnings.push(format!("{prefix}other effects on its objects are not shown, because {NOT_LISTED}"));
-                }
+        if !self.safeguards.warns {
+            return Ok(());
+        }
+
+        if !impact.is_stopped() {
+            let deadline = deadline.min(Deadline::after(MAX_CHECK_TIME));
+            impact.merge(judge(&lister, user, deadline, &change, checks.remaining(), None).await.impact);
+        }
+        let prefix = format!("{}: ", a.name);
+        if may_list {
+            warnings.extend(impact.sentences(&prefix));
+        } else {
+            warnings.extend(impact.anonymous_gaps().iter().map(|gap| format!("{prefix}{gap}")));
+            if a.dry_run {
+                warnings.push(format!("{prefix}other effects on its objects are not shown, because {NOT_LISTED}"));
             }
         }
         Ok(())
     }
 
-    async fn protected_impact(
+    /// Finds the losses that strict protection refuses, through the conversion webhook if there is one.
+    async fn strict_losses(
         &self,
         lister: &Lister,
         user: &str,
+        deadline: Deadline,
         change: &CrdChange,
         old: Definition<'_>,
         new: Definition<'_>,
@@ -193,18 +209,19 @@ impl Guard {
             Some(Webhooks { old: unserved_webhook(old, &self.dependencies), new })
         });
         if webhooks.is_none() || !offload::once(usize::MAX, || is_additive(old, new)) {
-            return judge(lister, user, MAX_PROTECTION_TIME, change, webhooks.as_ref()).await.impact;
+            return judge(lister, user, deadline, change, Checks::LOSSES, webhooks.as_ref()).await.impact;
         }
-        let impact = judge(lister, user, ADDITIVE_WAIT, change, webhooks.as_ref()).await.impact;
+        let soon = Deadline::after(ADDITIVE_WAIT);
+        let impact = judge(lister, user, soon, change, Checks::LOSSES, webhooks.as_ref()).await.impact;
         if impact.is_complete() || impact.loses_data() {
             return impact;
         }
         // Installers such as clusterctl stop the webhook while they upgrade its CRDs.
-        judge(lister, user, MAX_PROTECTION_TIME, change, None).await.impact
+        judge(lister, user, deadline, change, Checks::LOSSES, None).await.impact
     }
 
     async fn delete(&self, a: &Attributes<'_>, old: &Value, warnings: &mut Vec<String>) -> Result<(), Status> {
-        let is_protected = Definition(old).protection().unwrap_or(self.safeguards.protects_all);
+        let is_protected = Definition(old).is_deletion_protected(self.safeguards.protects_all);
         let warns = a.dry_run && self.safeguards.warns;
         if !is_protected && !warns {
             return Ok(());
@@ -292,7 +309,7 @@ impl Guard {
 
 fn refusal(a: &Attributes<'_>, definition: &Value, harm: &str) -> Status {
     let name = Meta::of(definition).name();
-    let command = format!("kubectl annotate crd {name} {PROTECT}={UNPROTECT} --overwrite");
+    let command = format!("kubectl annotate crd {name} {} --overwrite", Definition(definition).loss_override());
     a.forbidden(definition, format!("{harm}; to allow it, run: {command}"))
 }
 

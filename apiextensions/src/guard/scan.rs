@@ -6,14 +6,32 @@ use apimachinery::{Value, meta::status::Status};
 use generic_server::offload;
 use registry::Lister;
 use storage::KeyValue;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, timeout_at};
 
-use crate::impact::{CrdChange, Impact, StoredPages, Webhooks, decode_stored};
+use crate::impact::{Checks, CrdChange, Impact, StoredPages, Webhooks, decode_stored};
 
 /// How long a scan keeps a CPU before other requests get their turn.
 const TURN: Duration = Duration::from_millis(50);
 /// A batch for a webhook then has about 1 MiB at most.
 const BATCHES_PER_PAGE: usize = 8;
+
+/// When the passes over the objects must end.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Deadline {
+    at: Instant,
+    limit: Duration,
+}
+
+impl Deadline {
+    pub(super) fn after(limit: Duration) -> Self {
+        Deadline { at: Instant::now() + limit, limit }
+    }
+
+    async fn run(self, pass: impl Future<Output = Result<(), Status>>) -> Result<(), Status> {
+        let late = |_| Status::service_unavailable(format!("it may take at most {} seconds", self.limit.as_secs()));
+        timeout_at(self.at, pass).await.map_err(late)?
+    }
+}
 
 /// What a change does to the objects.
 pub(super) struct Judgment {
@@ -39,15 +57,16 @@ pub(super) async fn scan(
         }
         Ok(())
     };
-    timeout(limit, all).await.map_err(|_| late(limit))?
+    Deadline::after(limit).run(all).await
 }
 
-/// Finds what a change does to the objects. With `webhooks`, that includes the versions which only they reach.
+/// Makes one pass of `checks` over the objects. With `webhooks`, that includes the versions which only they reach.
 pub(super) async fn judge(
     lister: &Lister,
     user: &str,
-    limit: Duration,
+    deadline: Deadline,
     change: &CrdChange,
+    checks: Checks,
     webhooks: Option<&Webhooks>,
 ) -> Judgment {
     let mut impact = Impact::default();
@@ -58,9 +77,11 @@ pub(super) async fn judge(
             for batch in page.chunks(page.len().div_ceil(BATCHES_PER_PAGE)) {
                 let mut judged = Vec::new();
                 let mut visit = |stored: Option<Value>| match stored {
-                    Some(stored) if webhooks.is_some() => judged.push((stored.clone(), change.effects(&stored))),
+                    Some(stored) if webhooks.is_some() => {
+                        judged.push((stored.clone(), change.checked_effects(&stored, checks)))
+                    }
                     Some(stored) => {
-                        let effects = change.effects(&stored);
+                        let effects = change.checked_effects(&stored, checks);
                         proven_losses.add(&stored, change.proven_losses(&stored, &effects));
                         impact.add(&stored, effects);
                     }
@@ -75,7 +96,7 @@ pub(super) async fn judge(
         }
         Ok(())
     };
-    if let Err(status) = timeout(limit, all).await.unwrap_or_else(|_| Err(late(limit))) {
+    if let Err(status) = deadline.run(all).await {
         impact.stop(&status.message);
     }
     Judgment { impact, proven_losses }
@@ -107,8 +128,4 @@ async fn visit_all(
 
 fn unavailable(error: storage::Error) -> Status {
     Status::service_unavailable(error.to_string())
-}
-
-fn late(limit: Duration) -> Status {
-    Status::service_unavailable(format!("it may take at most {} seconds", limit.as_secs()))
 }

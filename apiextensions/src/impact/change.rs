@@ -63,6 +63,30 @@ impl Effect {
     }
 }
 
+/// The effects to look for. They differ in cost and in importance, so a check with a time limit looks for them in turns.
+#[derive(Clone, Copy)]
+pub(crate) struct Checks {
+    /// What every write loses, and the changed defaults.
+    pub(crate) storage: bool,
+    /// What only the writes through some served version lose.
+    pub(crate) served_versions: bool,
+    /// The new validation errors. CEL rules can make this by far the slowest.
+    pub(crate) validation: bool,
+}
+
+impl Checks {
+    pub(crate) const ALL: Checks = Checks { storage: true, served_versions: true, validation: true };
+    /// Finds the losses that are refused by default.
+    pub(crate) const STORAGE: Checks = Checks { storage: true, served_versions: false, validation: false };
+    /// Finds the losses that strict protection refuses.
+    pub(crate) const LOSSES: Checks = Checks { storage: true, served_versions: true, validation: false };
+
+    /// Returns the checks that these leave out.
+    pub(crate) fn remaining(self) -> Checks {
+        Checks { storage: !self.storage, served_versions: !self.served_versions, validation: !self.validation }
+    }
+}
+
 /// A change of a CRD. Judging an object calls no webhook, and may be as slow as validating it.
 pub struct CrdChange {
     /// `None` to compare with the objects as they are stored.
@@ -118,30 +142,31 @@ impl CrdChange {
 
     /// Returns what happens to an object, given as it is stored.
     pub fn effects(&self, stored: &Value) -> Vec<Effect> {
+        self.checked_effects(stored, Checks::ALL)
+    }
+
+    /// Returns those of an object's [`effects`](Self::effects) that `checks` look for.
+    pub(crate) fn checked_effects(&self, stored: &Value, checks: Checks) -> Vec<Effect> {
         let version = kind_of(stored).version;
         let old = self.old.as_ref().and_then(|old| old.read(stored, &version));
+        let mut effects = Vec::new();
         let Some(new) = self.new.read(stored, &version) else {
-            return Vec::from_iter(old.map(|_| Effect::new(EffectKind::Stranded, &version, String::new())));
+            if checks.storage && old.is_some() {
+                effects.push(Effect::new(EffectKind::Stranded, &version, String::new()));
+            }
+            return effects;
         };
-        let (mut effects, storage) = (Vec::new(), &self.new.storage);
-        let mut add = |kind, version: &Str, fields: BTreeSet<String>| {
-            effects.extend(fields.into_iter().map(|field| Effect::new(kind, version, field)));
-        };
-        let mut difference = Difference::default();
-        difference.add(stored, old.as_ref().map_or(stored, |old| &old.read), &new.read);
-        let on_read = std::mem::take(&mut difference.lost);
-        if new.reaches(storage) {
-            difference.add(stored, old.as_ref().map_or(stored, |old| &old.rewritten), &new.rewritten);
+
+        if checks.storage {
+            self.in_storage(stored, old.as_ref(), &new, &mut effects);
         }
-        add(EffectKind::Lost, storage, &difference.lost - &on_read);
-        add(EffectKind::Lost, &version, on_read);
         let Some(old) = old else { return effects };
-        add(EffectKind::Defaulted, &version, difference.defaulted);
-        add(EffectKind::Undefaulted, &version, difference.undefaulted);
-        if self.is_storage_changed && !new.reaches(storage) && !self.new.served.contains(storage) {
-            effects.push(Effect::new(EffectKind::NeedsWebhook, storage, String::new()));
+        if checks.served_versions {
+            self.in_served_versions(stored, &old, &new, &mut effects);
         }
-        self.in_served_versions(stored, &old, &new, &mut effects);
+        if checks.validation {
+            self.in_validation(&old, &new, &mut effects);
+        }
         effects
     }
 
@@ -169,37 +194,68 @@ impl CrdChange {
         &field[..rows.map(|row| declared_length(&row.schema, field)).max().unwrap_or(0)]
     }
 
-    /// Adds what the clients of each changed version would erase or be refused.
+    /// Adds what the next write erases, whichever client sends it, and what readers get as defaults.
+    fn in_storage(&self, stored: &Value, old: Option<&Reading<'_>>, new: &Reading<'_>, effects: &mut Vec<Effect>) {
+        let storage = &self.new.storage;
+        let mut add = |kind, version: &Str, fields: BTreeSet<String>| {
+            effects.extend(fields.into_iter().map(|field| Effect::new(kind, version, field)));
+        };
+
+        let mut difference = Difference::default();
+        difference.add(stored, old.map_or(stored, |old| &old.read), &new.read);
+        let on_read = std::mem::take(&mut difference.lost);
+        if new.reaches(storage) {
+            difference.add(stored, old.map_or(stored, |old| &old.rewritten), &new.rewritten);
+        }
+        add(EffectKind::Lost, storage, &difference.lost - &on_read);
+        add(EffectKind::Lost, &new.version, on_read);
+        if old.is_none() {
+            return;
+        }
+
+        add(EffectKind::Defaulted, &new.version, difference.defaulted);
+        add(EffectKind::Undefaulted, &new.version, difference.undefaulted);
+        if self.is_storage_changed && !new.reaches(storage) && !self.new.served.contains(storage) {
+            effects.push(Effect::new(EffectKind::NeedsWebhook, storage, String::new()));
+        }
+    }
+
+    /// Adds what the clients of each changed version would erase.
     fn in_served_versions(&self, stored: &Value, old: &Reading<'_>, new: &Reading<'_>, effects: &mut Vec<Effect>) {
-        let mut versions: Vec<&Str> = self.changed.iter().take(MAX_VERSIONS).collect();
-        versions.sort_by_key(|version| **version != new.version);
-        // Versions often share a schema, so each error is reported for the first.
-        let mut known = HashSet::new();
-        for version in versions {
+        for version in self.changed.iter().take(MAX_VERSIONS) {
             if !new.reaches(version) {
                 effects.push(Effect::new(EffectKind::NeedsWebhook, version, String::new()));
                 continue;
             }
-            let was_served = old.versions.served.contains(version) && old.reaches(version);
             let mut lost = new.lost_through(stored, version);
-            if was_served && !lost.is_empty() {
+            if old.is_served_in(version) && !lost.is_empty() {
                 lost = &lost - &lost_fields(stored, &old.versions.converted(stored, version));
             }
             effects.extend(lost.into_iter().map(|field| Effect::new(EffectKind::LostThrough, version, field)));
+        }
+        if let Some(version) = self.changed.get(MAX_VERSIONS) {
+            effects.push(Effect::new(EffectKind::TooManyVersions, version, String::new()));
+        }
+    }
 
+    /// Adds why the clients of each changed version would be refused.
+    fn in_validation(&self, old: &Reading<'_>, new: &Reading<'_>, effects: &mut Vec<Effect>) {
+        let mut versions: Vec<&Str> = self.changed.iter().take(MAX_VERSIONS).filter(|it| new.reaches(it)).collect();
+        versions.sort_by_key(|version| **version != new.version);
+
+        // Versions often share a schema, so each error is reported for the first.
+        let mut known = HashSet::new();
+        for version in versions {
             let errors = self.errors(new, version);
             if !errors.is_empty() {
                 let is_new_storage = *version == self.new.storage && *version != old.versions.storage;
-                let earlier = if was_served && !is_new_storage { version } else { &old.version };
+                let earlier = if old.is_served_in(version) && !is_new_storage { version } else { &old.version };
                 known.extend(self.errors(old, earlier).iter().map(ToString::to_string));
             }
             for error in errors.into_iter().filter(|error| known.insert(error.to_string())) {
                 let effect = Effect::new(EffectKind::Invalid, version, without_indexes(&error.field));
                 effects.push(Effect { error: Some(error), ..effect });
             }
-        }
-        if let Some(version) = self.changed.get(MAX_VERSIONS) {
-            effects.push(Effect::new(EffectKind::TooManyVersions, version, String::new()));
         }
     }
 
@@ -224,6 +280,11 @@ impl Reading<'_> {
     /// Returns whether the object can be had in a version without a webhook.
     fn reaches(&self, version: &Str) -> bool {
         !self.versions.has_webhook || self.version == *version
+    }
+
+    /// Returns whether clients can have the object in a version without a webhook.
+    fn is_served_in(&self, version: &Str) -> bool {
+        self.versions.served.contains(version) && self.reaches(version)
     }
 
     /// Returns the stored fields that other writes keep, and one through this version does not.

@@ -18,7 +18,7 @@ mod tests;
 mod validity;
 
 pub(crate) use additive::is_additive;
-pub(crate) use change::Webhooks;
+pub(crate) use change::{Checks, Webhooks};
 pub use change::{CrdChange, Effect, EffectKind};
 pub use difference::lost_fields;
 pub use pages::{StoredPages, decode_stored};

@@ -29,8 +29,8 @@ pub struct Impact {
     /// By kind, version and field. When it is full, the least harmful entries give way.
     tallies: BTreeMap<(EffectKind, Str, String), Tally>,
     is_truncated: bool,
-    /// Why the other objects were not examined.
-    stopped: Option<String>,
+    /// The number of objects that an incomplete pass examined, and why it stopped.
+    stopped: Option<(usize, String)>,
 }
 
 struct Tally {
@@ -70,7 +70,21 @@ impl Impact {
 
     /// Records why the remaining objects are not examined.
     pub(crate) fn stop(&mut self, why: &str) {
-        self.stopped = Some(excerpt(why));
+        self.stopped = Some((self.objects, excerpt(why)));
+    }
+
+    /// Returns whether objects remain that were not examined.
+    pub(crate) fn is_stopped(&self) -> bool {
+        self.stopped.is_some()
+    }
+
+    /// Adds the findings of a later pass over the same objects, which has looked for other effects.
+    pub(crate) fn merge(&mut self, later: Impact) {
+        self.objects = self.objects.max(later.objects);
+        self.unreadable = self.unreadable.max(later.unreadable);
+        self.tallies.extend(later.tallies);
+        self.is_truncated |= later.is_truncated;
+        self.stopped = self.stopped.take().or(later.stopped);
     }
 
     /// Returns whether any object loses a stored value.
@@ -125,8 +139,8 @@ impl Impact {
     /// warnings of one response.
     pub fn sentences(&self, prefix: &str) -> Vec<String> {
         let (total, mut all) = (self.objects, Vec::new());
-        if let Some(why) = &self.stopped {
-            all.push(format!("the check stopped after {total} objects: {why}"));
+        if let Some((examined, why)) = &self.stopped {
+            all.push(format!("the check stopped after {examined} objects: {why}"));
         }
         if self.unreadable > 0 {
             all.push(format!("{} of {total} objects were not checked, because they are unreadable", self.unreadable));

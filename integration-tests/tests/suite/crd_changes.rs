@@ -17,6 +17,7 @@ use crate::{check::check, kube_rs};
 const CRDS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 const CRD: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/ws.a.test";
 const PROTECT: &str = "kube-apiserver/protect-objects";
+const ALLOW_LOSS: &str = "kube-apiserver/allow-loss";
 const MIGRATE: &str = "--migrate-custom-resources";
 
 /// Returns a CRD with these versions and schemas of `spec`. The last is stored.
@@ -80,6 +81,23 @@ fn protect(server: &Server, value: &str) {
     patch(server, CRD, &json!({"metadata": {"annotations": {PROTECT: value}}}));
 }
 
+/// Replaces the CRD, as an operator does.
+fn put(server: &Server, path: &str, mut new: Value) -> Reply {
+    new["metadata"]["resourceVersion"] = server.request("GET", CRD, None).json()["metadata"]["resourceVersion"].take();
+    server.request("PUT", path, Some(&new))
+}
+
+/// Sets the annotation that a refusal advises, and returns it.
+#[track_caller]
+fn follow_advice(server: &Server, refusal: &Reply) -> Value {
+    assert_refused(refusal, "; to allow it, run: kubectl annotate crd ws.a.test ");
+    let text = refusal.text();
+    let advised = text.split(' ').skip_while(|word| *word != "annotate").nth(3);
+    let (key, value) = advised.and_then(|word| word.split_once('=')).expect("an annotation");
+    patch(server, CRD, &json!({"metadata": {"annotations": {key: value}}}));
+    json!({key: value})
+}
+
 /// Waits for a condition with this reason, and returns the CRD's status.
 fn wait_for(server: &Server, reason: &str) -> Value {
     let status = || server.request("GET", CRD, None).json()["status"].take();
@@ -112,8 +130,10 @@ fn warnings_can_be_disabled() {
 
 fn check_default_protection(arguments: &[&str]) {
     let server = populated(arguments);
-    let command = format!("; to allow it, run: kubectl annotate crd ws.a.test {PROTECT}=false --overwrite");
     let refused = |versions: &[(&str, &str)], why: &str| {
+        let generation = server.request("GET", CRD, None).json()["metadata"]["generation"].take();
+        let command =
+            format!("; to allow it, run: kubectl annotate crd ws.a.test {ALLOW_LOSS}={generation} --overwrite");
         let why = format!("the change loses data: {why}{command}");
         assert_refused(&server.request("PATCH", CRD, Some(&crd(versions))), &why);
     };
@@ -170,17 +190,92 @@ fn default_check_calls_no_webhook() {
 fn stored_exemption_holds_for_put() {
     for arguments in [&[][..], &["--protect-custom-resources"]] {
         let server = populated(arguments);
-        let replace = |field: &str| {
-            let mut new = crd(&[("v1", field)]);
-            let current = server.request("GET", CRD, None).json();
-            new["metadata"]["resourceVersion"] = current["metadata"]["resourceVersion"].clone();
-            server.request("PUT", CRD, Some(&new))
-        };
+        let replace = |field: &str| put(&server, CRD, crd(&[("v1", field)]));
         assert_refused(&replace("color"), "lose spec.colour");
         protect(&server, "false");
         assert_eq!(replace("color").status, 200);
         assert_eq!(replace("colour").status, 200);
         assert_refused(&replace("color"), "lose spec.colour");
+    }
+}
+
+#[test]
+fn advice_allows_one_loss() {
+    for arguments in [&[][..], &["--protect-custom-resources"]] {
+        let server = populated(arguments);
+        let replace = |field: &str| put(&server, CRD, crd(&[("v1", field)]));
+        let advised = follow_advice(&server, &replace("color"));
+        assert_eq!(warnings(&replace("color"), 200), ["1 of 20 objects lose spec.colour (such as red)"]);
+        assert_eq!(server.request("GET", CRD, None).json()["metadata"]["annotations"], advised);
+        assert_eq!(replace("colour").status, 200);
+        assert_refused(&replace("color"), &format!("{ALLOW_LOSS}=3 "));
+
+        // A manifest may have the annotation, and may go on having it.
+        let annotated = |generation: &str, field: &str| {
+            let mut new = crd(&[("v1", field)]);
+            new["metadata"]["annotations"] = json!({ALLOW_LOSS: generation});
+            server.request("PATCH", CRD, Some(&new))
+        };
+        for wrong in ["1", "4", "true", ""] {
+            assert_refused(&annotated(wrong, "color"), "lose spec.colour");
+        }
+        assert_eq!(annotated("3", "color").status, 200);
+        assert_eq!(annotated("3", "colour").status, 200);
+        follow_advice(&server, &annotated("3", "color"));
+        assert_eq!(annotated("3", "color").status, 200);
+    }
+}
+
+#[test]
+fn strict_protection_outlasts_put_and_yields_to_advice() {
+    let server = populated(&[]);
+    protect(&server, "true");
+    follow_advice(&server, &server.request("DELETE", CRD, None));
+    assert!(warnings(&put(&server, CRD, crd(&[("v2", "colour"), ("v1", "colour")])), 200).is_empty());
+    let mut bare = server.request("GET", CRD, None).json();
+    bare["metadata"]["annotations"].take();
+    let kept = put(&server, &format!("{CRD}/status"), bare).json()["metadata"]["annotations"].take();
+    assert_eq!(kept, json!({PROTECT: "true", ALLOW_LOSS: "1"}));
+
+    follow_advice(&server, &server.request("DELETE", CRD, None));
+    assert_eq!(server.request("DELETE", CRD, None).status, 200);
+    server.in_the_end("it is deleted", || server.request("GET", CRD, None).status == 404);
+}
+
+/// Validating these objects takes longer than the check may.
+#[test]
+fn costly_rule_hides_no_loss() {
+    let server = start(&[]);
+    let definition = |rules: Value, field: &str| {
+        let ports =
+            json!({"type": "array", "maxItems": 256, "items": {"type": "integer"}, "x-kubernetes-validations": rules});
+        with_schemas(&[("v1", json!({"type": "object", "properties": {"ports": ports, field: {"type": "string"}}}))])
+    };
+    server.made(CRDS, definition(json!([]), "colour"));
+    for number in 0..100 {
+        create(&server, &format!("plain-{number}"), &json!({"ports": Vec::from_iter(0..256)}));
+    }
+    create(&server, "red", &json!({"colour": "red"}));
+
+    let rules =
+        Vec::from_iter((0..8).map(|n| json!({"rule": format!("self.all(a, self.exists_one(b, a == b + {n} - {n}))")})));
+    let renamed = definition(rules.into(), "color");
+    let loss = "the change loses data: 1 of 101 objects lose spec.colour (such as red); to allow";
+    assert_refused(&server.request("PATCH", CRD, Some(&renamed)), loss);
+    protect(&server, "true");
+    assert_refused(&server.request("PATCH", CRD, Some(&renamed)), loss);
+}
+
+#[test]
+fn both_passes_warn() {
+    let server = populated(&[]);
+    let text = |rest: Value| json!({"type": "object", "properties": {"colour": rest}});
+    let short = text(json!({"type": "string", "maxLength": 1, "default": "x"}));
+    for protection in ["true", "false"] {
+        protect(&server, protection);
+        let warned = patch(&server, &format!("{CRD}?dryRun=All"), &with_schemas(&[("v1", short.clone())]));
+        assert!(warned[0].starts_with("1 of 20 objects would fail validation in v1 at spec.colour"), "{warned:?}");
+        assert_eq!(warned[1..], ["19 of 20 objects gain a default for spec.colour (such as plain-0)"]);
     }
 }
 
@@ -391,7 +486,7 @@ fn protection_holds_on_shared_etcd() {
     etcd.put(key, stored.to_string().as_bytes());
     wait_for(&server, "InstanceDeletionFailed");
     assert!(etcd.get("/registry/a.test/ws/red").is_some());
-    protect(&server, "false");
+    patch(&server, CRD, &json!({"metadata": {"annotations": {ALLOW_LOSS: "1"}}}));
     server.in_the_end("it is deleted", || etcd.get(key).is_none());
 }
 

@@ -111,9 +111,9 @@ fn lossy_rollback_needs_the_printed_command() {
     helm(&server, &["rollback", "r", "1"]);
     assert_eq!(retention(), "");
 
-    server.kubectl(&["annotate", "crd", "ws.a.test", "kube-apiserver/protect-objects-"]);
     deploy("retention");
     assert_eq!(retention(), "9d");
+    assert!(!server.try_kubectl(&["replace", "-f", "-"], &definition("unused")).status.success());
     helm(&server, &["uninstall", "r"]);
     assert!(!server.try_kubectl(&["get", "crd", "ws.a.test"], "").status.success());
 }

@@ -71,6 +71,8 @@ pub struct KindTraits {
     pub hidden_annotations: &'static [&'static str],
     /// Rejects a well-formed body at decoding, for example if an annotation that encodes a field is malformed.
     pub refuse_document: fn(&Value) -> Option<String>,
+    /// Copies to the body of a PUT, the first argument, what it keeps of the current object although it omits that.
+    pub keep_on_replace: fn(&mut Value, &Value),
     /// Returns warnings about a new object as it was sent, whether or not it is accepted.
     pub early_warnings: fn(&Value) -> Vec<String>,
     /// Returns warnings about a status update.
@@ -107,6 +109,7 @@ impl KindTraits {
         expires: false,
         hidden_annotations: &[],
         refuse_document: |_| None,
+        keep_on_replace: |_, _| {},
         early_warnings: |_| Vec::new(),
         warnings_on_status_update: |_| Vec::new(),
         refuse_delete: |_| None,
