@@ -186,6 +186,7 @@ impl Registry {
             metadata::note_repeated_owners(&mut new, "", write.warnings);
             // A patch cannot refer to another object, so a uid that it changes is left to validation.
             self.check_uid(write, name, &new, metadata::text(&current.value, "uid"))?;
+            (self.row.strategy.traits().keep_on_replace)(&mut new, &old_versioned);
         }
         // The client has seen a newer state than the cache. Read it before admission is shown an old one.
         if !current.is_latest && metadata::asked_version(&new).is_ok_and(|asked| asked > current.revision) {
