@@ -136,6 +136,13 @@ impl Contents {
         files
     }
 
+    /// Returns the directories that have a manifest, at any depth.
+    pub(crate) fn populated_directories(&self) -> HashSet<PathBuf> {
+        let files = self.described.values().map(|description| Path::new(&description.file));
+        let relative: HashSet<&Path> = files.flat_map(|file| file.ancestors().skip(1)).collect();
+        relative.into_iter().map(|path| self.directory.join(path)).collect()
+    }
+
     /// Records the errors and warnings of the input, and returns the documents of the files without errors.
     fn usable(&mut self, input: Result<Input, InputError>) -> Vec<Document> {
         let of_file = |file, severity, message| Remark { file, line: None, severity, message };

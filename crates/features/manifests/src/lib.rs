@@ -9,6 +9,7 @@ mod client;
 mod contents;
 mod directory;
 mod doubts;
+mod keep_annotations;
 mod key;
 mod kustomizations;
 mod marks;

@@ -3,9 +3,15 @@
 //! A forced apply takes only the fields whose values it changes. It shares the others with whoever wrote them first, and
 //! a shared field stays in the object when it leaves the manifest.
 
-use apimachinery::{Map, Value, fields::items};
+use apimachinery::{
+    Map, Value,
+    fields::{items, text},
+};
 
 const MANAGED_FIELDS: &[&str] = &["metadata", "managedFields"];
+/// Where an entry of `managedFields` has the annotation that a client-side apply writes.
+const LAST_APPLIED: &[&str] =
+    &["fieldsV1", "f:metadata", "f:annotations", "f:kubectl.kubernetes.io/last-applied-configuration"];
 /// The metadata that has no owner.
 const UNOWNED: [&str; 5] = ["name", "namespace", "creationTimestamp", "generation", "selfLink"];
 
@@ -30,6 +36,17 @@ pub(crate) fn exclusive(object: &Value, manager: &str) -> Option<Vec<Value>> {
 pub(crate) fn is_only_writer(object: &Value, manager: &str) -> bool {
     let mut writers = items(object, MANAGED_FIELDS).iter().filter(|entry| entry.get("subresource").is_none());
     writers.next().and_then(applier) == Some(manager) && writers.next().is_none()
+}
+
+/// Returns a manager other than `manager` that applies an object, on the server or on the client side. A controller
+/// that applies only a subresource, such as the status, does not count.
+pub(crate) fn other_applier<'a>(object: &'a Value, manager: &str) -> Option<&'a str> {
+    items(object, MANAGED_FIELDS)
+        .iter()
+        .filter(|entry| entry.get("subresource").is_none())
+        .filter(|entry| applier(entry).is_some() || entry.at(LAST_APPLIED).is_some())
+        .map(|entry| text(entry, &["manager"]))
+        .find(|name| *name != manager)
 }
 
 fn applier(entry: &Value) -> Option<&str> {

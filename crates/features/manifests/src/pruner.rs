@@ -20,8 +20,10 @@ use crate::{
     client::Client,
     contents::{self, Contents},
     doubts::Doubts,
+    keep_annotations,
     key::Key,
     marks::{Mark, Marks},
+    ownership,
     protected::{self, Owners, is_protected, named},
 };
 
@@ -46,6 +48,10 @@ pub struct Leftover {
 enum Reason {
     Adopted,
     Protected,
+    /// With the field manager.
+    AppliedBy(String),
+    /// With the annotation's name.
+    Annotated(&'static str),
     Aggregated,
     Finalizer,
     Terminating,
@@ -65,6 +71,8 @@ impl fmt::Display for Reason {
         match self {
             Reason::Adopted => f.write_str("the directory is not known to have created it"),
             Reason::Protected => f.write_str("its kind is never pruned"),
+            Reason::AppliedBy(manager) => write!(f, "the field manager {manager:?} applies it"),
+            Reason::Annotated(annotation) => write!(f, "{annotation} asks to keep it"),
             Reason::Aggregated => f.write_str("an aggregated server keeps it"),
             Reason::Finalizer => f.write_str("it has a finalizer"),
             Reason::Terminating => f.write_str("it is being deleted"),
@@ -183,8 +191,9 @@ impl<'a> Pruner<'a> {
         // The others' deletion may need the webhooks, and should pass the policies.
         orphans.sort_by_cached_key(|orphan| orphan.mark.key().0.group == "admissionregistration.k8s.io");
         let (directory, skipped) = (self.directory.to_owned(), contents.skipped.clone());
+        let populated = contents.populated_directories();
         let doubted = spawn_blocking(move || {
-            let doubts = Doubts::new(directory, skipped);
+            let doubts = Doubts::new(directory, populated, skipped);
             for Orphan { mark, doubt, .. } in &mut orphans {
                 *doubt = doubts.about(Meta::of(&mark.reference).name(), &mark.file);
             }
@@ -210,6 +219,13 @@ impl<'a> Pruner<'a> {
             Some(true) if meta.is_terminating() => return Err(Reason::Terminating),
             Some(true) => {}
         }
+        if let Some(manager) = ownership::other_applier(live, self.client.name()) {
+            return Err(Reason::AppliedBy(manager.to_owned()));
+        }
+        if let Some(annotation) = keep_annotations::find(meta) {
+            return Err(Reason::Annotated(annotation));
+        }
+
         // This store may be a restored copy, while the aggregated server is the live one.
         let stored = self.client.stored(&key.0).map_err(|status| Reason::Unknown(status.code))?;
         let (api_version, _) = stored.ok_or(Reason::Aggregated)?;

@@ -237,6 +237,92 @@ fn unread_manifests_keep_their_objects() {
 }
 
 #[test]
+fn unreadable_link_stops_pruning() {
+    let mut server = pruning();
+    write(&server, "a.yaml", &map("moved", "a"));
+    server.run();
+    // Unlike a missing permission, a loop also stops root.
+    symlink("team", directory(&server).join("team")).expect("linked");
+    remove(&server, "a.yaml");
+    is_left(&server, "ConfigMap default/moved", "team, which is skipped");
+    remove(&server, "team");
+    is_pruned(&server, "moved");
+}
+
+#[test]
+fn directory_without_manifests_prunes_nothing() {
+    let mut server = pruning();
+    for (file, name) in [("bare/a.yaml", "bare"), ("deep/er/a.yaml", "deep"), ("used/a.yaml", "used")] {
+        write(&server, file, &map(name, "a"));
+    }
+    write(&server, "bare/README.md", "Mount the team's manifests here.");
+    write(&server, "used/more/b.yaml", &map("more", "a"));
+    fs::create_dir(directory(&server).join("deep/empty")).expect("created");
+    server.run();
+
+    remove(&server, "bare/a.yaml");
+    fs::remove_dir_all(directory(&server).join("deep/er")).expect("removed");
+    remove(&server, "used/a.yaml");
+    is_pruned(&server, "used");
+    is_left(&server, "ConfigMap default/bare", "bare has no manifests");
+    is_left(&server, "ConfigMap default/deep", "deep has no manifests");
+}
+
+#[test]
+fn handed_over_objects_stay() {
+    let annotated = |key: &str, value: &str| json!({"metadata": {"annotations": {key: value}}});
+    let flux = "kustomize.toolkit.fluxcd.io/prune";
+    let argo_cd = "argocd.argoproj.io/sync-options";
+    let applied = "the field manager \"other\" applies it";
+    // Each with a merge patch, and the reason to stay.
+    let cases = [
+        ("helm", annotated("helm.sh/resource-policy", "keep"), Some("helm.sh/resource-policy")),
+        ("flux", annotated(flux, "disabled"), Some(flux)),
+        ("flux-label", json!({"metadata": {"labels": {flux: "disabled"}}}), Some(flux)),
+        ("argo", annotated(argo_cd, "Validate=false, Prune=false"), Some(argo_cd)),
+        ("client-side", annotated("kubectl.kubernetes.io/last-applied-configuration", "{}"), Some(applied)),
+        ("flux-enabled", annotated(flux, "enabled"), None),
+        ("argo-other", annotated(argo_cd, "PruneLast=false"), None),
+        ("edited", json!({"data": {"key": "b"}}), None),
+    ];
+    let service =
+        json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "a"}, "spec": {"ports": [{"port": 80}]}});
+    let maps: String =
+        cases.iter().map(|(name, ..)| *name).chain(["shared", "taken"]).map(|name| map(name, "a")).collect();
+    let mut server = pruning();
+    write(&server, "a.yaml", &format!("{maps}{service}"));
+    server.run();
+
+    let patch = |path: &str, query: &str, media: &str, body: &str| {
+        let reply = send(server.port(), "PATCH", &format!("{path}?fieldManager=other{query}"), media, body.as_bytes());
+        assert_eq!(reply.expect("a reply").status, 200, "{path}");
+    };
+    let apply = |path: &str, body: &str| patch(path, "&force=true", "application/apply-patch+yaml", body);
+    for (name, change, _) in &cases {
+        patch(&format!("{MAPS}/{name}"), "", "application/merge-patch+json", &change.to_string());
+    }
+    for (name, value) in [("shared", "a"), ("taken", "b")] {
+        apply(&format!("{MAPS}/{name}"), &map(name, value));
+    }
+    let service = "/api/v1/namespaces/default/services/a";
+    let status = json!({"conditions": [{"type": "Seen", "status": "True", "reason": "Seen", "message": "",
+        "lastTransitionTime": "2026-01-01T00:00:00Z"}]});
+    let status = json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "a"}, "status": status});
+    apply(&format!("{service}/status"), &status.to_string());
+
+    remove(&server, "a.yaml");
+    server.in_the_end("the Service is pruned", || server.request("GET", service, None).status == 404);
+    for (name, _, reason) in cases {
+        match reason {
+            Some(reason) => is_left(&server, &format!("ConfigMap default/{name}"), reason),
+            None => is_pruned(&server, name),
+        }
+    }
+    is_left(&server, "ConfigMap default/shared", applied);
+    is_left(&server, "ConfigMap default/taken", applied);
+}
+
+#[test]
 fn restore_brings_marks_back() {
     let mut server = pruning();
     write(&server, "a.yaml", &map("created", "a"));

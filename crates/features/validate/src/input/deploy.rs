@@ -10,7 +10,9 @@ use apimachinery::Value;
 use super::{
     Input, InputError, Locator, MAX_BYTES, MAX_DOCUMENTS, Reader,
     file::SourceFile,
-    parse, split,
+    parse,
+    skip::SkipReason,
+    split,
     walk::{self, Candidate, Kind},
 };
 use crate::{
@@ -52,14 +54,18 @@ impl fmt::Display for Remark {
 pub struct Listing(Vec<Candidate>);
 
 impl Listing {
-    /// Lists a directory by its absolute path, without hidden files.
+    /// Lists a directory by its absolute path, without hidden files. A link that cannot be followed is listed, and is
+    /// skipped when it is read.
     ///
     /// # Errors
     /// It does not exist.
     pub fn of(directory: &Path) -> Result<Listing, InputError> {
         let ignored = Reader::new(&[LEFTOVERS.to_owned()])?.ignored;
         let mut candidates = walk::candidates(&anywhere(), &[directory.to_owned()], &ignored)?;
-        candidates.retain(|candidate| !matches!(candidate.kind, Kind::Skipped(_)));
+        candidates.retain(|candidate| match candidate.kind {
+            Kind::Skipped(reason) => reason == SkipReason::UnreadableLink,
+            _ => true,
+        });
         Ok(Listing(candidates))
     }
 

@@ -58,7 +58,10 @@ impl Reader {
         for Candidate { path, kind } in candidates {
             match kind {
                 _ if self.is_ignored(&path) => self.skip(&path, SkipReason::Ignored),
-                Kind::Skipped(reason) if reason != SkipReason::NotManifest || !path.ends_with("Kustomization") => {
+                Kind::Skipped(reason)
+                    if !matches!(reason, SkipReason::NotManifest | SkipReason::UnreadableLink)
+                        || !path.ends_with("Kustomization") =>
+                {
                     self.skip(&path, reason)
                 }
                 _ => files.push(path.canonicalize().ok().filter(|found| boundary.contains(found)).unwrap_or(path)),

@@ -43,6 +43,8 @@ const BODY: &[&str] = &["spec", "data", "stringData", "items", "rules", "roleRef
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SkipReason {
     NotManifest,
+    /// It may lead to a directory of manifests.
+    UnreadableLink,
     HelmTemplate,
     Ignored,
     Untracked,
@@ -54,6 +56,7 @@ impl SkipReason {
     pub(crate) fn text(self) -> &'static str {
         match self {
             SkipReason::NotManifest => "not a manifest",
+            SkipReason::UnreadableLink => "a link that cannot be followed",
             SkipReason::HelmTemplate => "a Helm template, not checked: validate the output of helm template",
             SkipReason::Untracked => "ignored by git",
             SkipReason::Patch => "a patch or other input of a kustomization: use --render",

@@ -3,6 +3,7 @@
 use std::{
     collections::HashSet,
     fs::{self, Metadata},
+    io::ErrorKind,
     os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
 };
@@ -181,8 +182,10 @@ impl Walk<'_> {
                 Ok(metadata) if metadata.is_dir() && is_hidden => {}
                 Ok(metadata) => self.visit(path, &metadata),
                 Err(_) if self.is_ignored(&path) => self.push(path, Kind::Skipped(SkipReason::Ignored)),
-                Err(_) if path.is_symlink() && !has_manifest_extension(&path) => {
-                    self.push(path, Kind::Skipped(SkipReason::NotManifest));
+                Err(error) if path.is_symlink() && !has_manifest_extension(&path) => {
+                    let is_dangling = error.kind() == ErrorKind::NotFound;
+                    let reason = if is_dangling { SkipReason::NotManifest } else { SkipReason::UnreadableLink };
+                    self.push(path, Kind::Skipped(reason));
                 }
                 Err(error) => self.push(path, Kind::Unreadable(error.to_string())),
             }
