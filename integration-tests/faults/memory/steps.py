@@ -23,6 +23,8 @@ class Steps:
     def __init__(self, cluster: Cluster, rng: random.Random) -> None:
         self._cluster = cluster
         self._rng = rng
+        # The number of objects varies from run to run, and must not shift the choices of later steps.
+        self._object_rng = random.Random(rng.random())
         self._numbers = itertools.count(1)
         self._snapshot: Snapshot | None = None
 
@@ -118,7 +120,7 @@ class Steps:
         cluster = self._cluster
         for _ in range(self._rng.choice([2, 2, 10, cluster.limit.size // (8 * MIB)])):
             large_kind = f"Large{next(self._numbers)}"
-            if cluster.attempt("POST", DEFINITIONS, large_definition(large_kind, self._rng)):
+            if cluster.attempt("POST", DEFINITIONS, large_definition(large_kind, self._object_rng)):
                 cluster.model.large_kinds.append(large_kind)
                 self._use(large_kind)
 
@@ -129,9 +131,9 @@ class Steps:
         # A server that counts only compressed memory never refuses similar objects.
         while len(created) * size < 2 * cluster.limit.size:
             number = next(self._numbers)
-            namespace = self._rng.choices(list(NAMESPACES), list(NAMESPACES.values()))[0]
+            namespace = self._object_rng.choices(list(NAMESPACES), list(NAMESPACES.values()))[0]
             key = Key(kind, namespace, f"app-{number:06}-bundle")
-            is_similar = self._rng.random() < share_of_similar
+            is_similar = self._object_rng.random() < share_of_similar
             if not cluster.put(key, Content(SHARED_CONTENT if is_similar else number, size)):
                 break
             created.append(key)
@@ -159,7 +161,7 @@ class Steps:
         objects = self._cluster.model.objects
         large = [key for key, content in objects.items() if content.size in SIZES]
         small = [key for key, content in objects.items() if content.size not in SIZES]
-        return [key for keys in (large, small) for key in self._rng.sample(keys, round(share * len(keys)))]
+        return [key for keys in (large, small) for key in self._object_rng.sample(keys, round(share * len(keys)))]
 
 
 def _outcome(contents: list[Content], *, has_room: bool) -> str:

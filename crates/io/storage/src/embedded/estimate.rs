@@ -9,8 +9,9 @@ use super::index::Size;
 
 /// The memory of an object beside its bytes, in the store's index and in its cache.
 const OBJECT_OVERHEAD: u64 = 1536;
-/// The memory of a schema that is in use, as a multiple of its bytes. It is also held parsed, and published.
-const SCHEMA_FACTOR: u64 = 7;
+/// The memory of a schema that is in use, as a multiple of its bytes. Each parsed field takes up to 700 bytes,
+/// so schemas with long descriptions were measured at 5 times their size, and those without any at 13 to 17 times.
+const SCHEMA_FACTOR: u64 = 12;
 /// The memory of the resource that a schema defines, without its objects.
 const SCHEMA_OVERHEAD: u64 = 128 << 10;
 

@@ -71,7 +71,7 @@ async fn estimate_follows_writes_and_restarts() {
         let documented = |record: u64| -> u64 {
             let memory = |(key, size): (&String, &u64)| {
                 if key.starts_with(SCHEMAS) {
-                    (size + record) * 7 + (128 << 10)
+                    (size + record) * 12 + (128 << 10)
                 } else {
                     (size + record) * 6 / 5 + 1536
                 }
