@@ -256,7 +256,9 @@ impl Lister {
     #[boxed::future]
     pub async fn stored_page(&self, start: Option<String>, limit: usize) -> Result<RangeResult, StoreError> {
         const MAX_PAGE_BYTES: usize = 16 << 20;
-        self.store.range_within(Range { prefix: self.prefix.to_string(), start, limit, at: None }, MAX_PAGE_BYTES).await
+        let is_local = self.store.delivered_revision().is_some();
+        let max_bytes = if is_local { storage::cache::local_page_bytes(MAX_PAGE_BYTES) } else { MAX_PAGE_BYTES };
+        self.store.range_within(Range { prefix: self.prefix.to_string(), start, limit, at: None }, max_bytes).await
     }
 
     /// Converts a value from [`Lister::stored_page`] to the JSON that is served for it, as the cache does.

@@ -33,6 +33,12 @@ pub(super) fn within_limit(bytes: usize, parts: u64) -> usize {
     HARD.map_or(bytes, |limit| (limit / parts).min(bytes as u64) as usize)
 }
 
+/// Returns the size of the pages in which a whole resource is read from a local store: `usual` bytes, or less under a
+/// small memory limit. Pages are read on many threads, and the allocator keeps each thread's last ones for a moment.
+pub fn local_page_bytes(usual: usize) -> usize {
+    within_limit(usual, 128)
+}
+
 /// Returns what the process's caches and stores hold besides their current objects: each part's name, and its
 /// estimated bytes. Old objects count as if they were not compressed.
 pub fn memory_by_part() -> Vec<(&'static str, usize)> {

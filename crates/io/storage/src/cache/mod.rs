@@ -52,7 +52,7 @@ mod tests;
 
 use std::{sync::Arc, time::Duration};
 
-pub use budget::memory_by_part;
+pub use budget::{local_page_bytes, memory_by_part};
 pub use change::{Change, EventType, Everything, Filter, WatchEvent};
 pub use converted::Converted;
 pub use encodings::FormId;

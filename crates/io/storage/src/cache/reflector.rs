@@ -204,7 +204,7 @@ async fn read_pages(store: &dyn Store, shared: &Arc<Shared>) -> Result<Snapshot,
     let page = |start, limit, at| Range { prefix: prefix.clone(), start, limit, at };
     let mut tree = Tree::new(&shared.options.indexed, shared.options.labels_from);
     // A start loads all resources at once, and must fit into the memory that held them before it.
-    let local_bytes = store.delivered_revision().map(|_| budget::within_limit(PAGE_BYTES, 128));
+    let local_bytes = store.delivered_revision().map(|_| budget::local_page_bytes(PAGE_BYTES));
     let mut found = match local_bytes {
         Some(bytes) => store.range_within(page(None, shared.options.page, None), bytes).await?,
         None => store.range(page(None, shared.options.page, None)).await?,
