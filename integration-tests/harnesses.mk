@@ -82,13 +82,13 @@ memory-bound:
 	$(if $(SERVER),,tools/tuned cargo build --release)
 	$(CHAOS) -m faults.memory "$(or $(SERVER),$(TARGET)/release/kube-apiserver)" --directory="$(TARGET)/tmp" --seeds=$(SEEDS) $(ARGS)
 
-# Runs one seed of `make memory-bound` on the debug build, with each step once. It changes the CRD of distinct objects and
-# restores them, and then restarts on similar ones and updates those.
+# Runs one seed of `make memory-bound` on the debug build. It fills the store with custom resources, half of them similar,
+# and then updates and restores them, restarts, adds a default to their CRD, and undeletes.
 memory-bound-short:
 	$(if $(SERVER),,$(BUILD_DEBUG))
 	@if [ -w /sys/fs/cgroup/memory/cgroup.procs ]; then \
 	    $(CHAOS) -m faults.memory "$(or $(SERVER),$(TARGET)/debug/kube-apiserver)" --directory="$(TARGET)/tmp" \
-	        --seeds=13350 --rounds=1 --limit=192; \
+	        --seeds=262761 --steps=4; \
 	else echo "SKIPPED: the server under a memory limit, which needs root and cgroup v1"; fi
 
 # Runs control planes under load and faults (docs/guides/high-availability.md). A seed takes about a minute. SERVER names a

@@ -1,6 +1,7 @@
 """Fills a server under a memory limit, and takes it through steps in any order. It must never be killed."""
 
 import argparse
+import math
 import random
 import sys
 import tempfile
@@ -15,12 +16,12 @@ from .cluster import Cluster, ViolationError
 from .steps import Steps
 
 
-def run_seed(cluster: Cluster, seed: int, rounds: int) -> bool:
+def run_seed(cluster: Cluster, seed: int, count: int) -> bool:
     """Runs a seed, prints each step, and returns whether it passed."""
     rng = random.Random(seed)
     steps = Steps(cluster, random.Random(rng.random()))
-    order = steps.all() * rounds
-    rng.shuffle(order)
+    # Each step comes about equally often.
+    order = rng.sample(steps.all() * math.ceil(count / len(steps.all())), count)
     kills = cluster.limit.kills()
     step = steps.begin
     try:
@@ -50,7 +51,7 @@ def main() -> int:
     parser.add_argument("binary", type=lambda path: Path(path).resolve())
     parser.add_argument("--directory", type=Path, required=True, help="for the store; files on a tmpfs take memory")
     parser.add_argument("--seeds", type=seed_list, default=[1], help="such as 1,4-6")
-    parser.add_argument("--rounds", type=int, default=4, help="how often a seed takes each step")
+    parser.add_argument("--steps", type=int, default=24, help="how many follow the first fill")
     parser.add_argument("--limit", type=int, default=256, help="the memory limit in MiB")
     parser.add_argument("--cgroup", type=Path, help=argparse.SUPPRESS)
     parser.add_argument("--isolated", action="store_true", help=argparse.SUPPRESS)
@@ -64,7 +65,7 @@ def main() -> int:
     passed = 0
     for seed in options.seeds:
         with tempfile.TemporaryDirectory(dir=options.directory.resolve()) as directory:
-            passed += run_seed(Cluster(Path(directory), options.binary, limit), seed, options.rounds)
+            passed += run_seed(Cluster(Path(directory), options.binary, limit), seed, options.steps)
     print(f"{passed} of {len(options.seeds)} passed")
     return int(passed < len(options.seeds))
 
