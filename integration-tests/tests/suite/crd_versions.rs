@@ -331,7 +331,8 @@ fn policies_see_hidden_fields_outside_the_spec() {
     let server = start_with_top_level_fields();
     apply(&server, "v2", "a", "git", top_level_fields());
     let rule = json!({"apiGroups": [GROUP], "apiVersions": ["v2"], "resources": ["maps"], "operations": ["UPDATE"]});
-    let validation = json!({"expression": "false", "messageExpression": "object.retention + object.data.new"});
+    let validation =
+        json!({"expression": "false", "messageExpression": "string(object.retention) + string(object.data.new)"});
     let policy = json!({"matchConstraints": {"resourceRules": [rule]}, "validations": [validation]});
     let binding = json!({"policyName": "p", "validationActions": ["Deny"]});
     for (plural, spec) in [("validatingadmissionpolicies", policy), ("validatingadmissionpolicybindings", binding)] {
