@@ -163,6 +163,9 @@ fn recreated_namespace_keeps_its_content() {
     // Another leader finishes the deletion meanwhile.
     hold.during(&server, 1, || {
         delete(&server, &format!("{team}/configmaps/held"), "Background");
+        for plural in ["configmaps", "serviceaccounts"] {
+            delete(&server, &format!("{team}/{plural}"), "Background");
+        }
         let mut namespace = server.request("GET", &team, None).json();
         namespace["spec"]["finalizers"] = json!([]);
         assert_eq!(server.request("PUT", &format!("{team}/finalize"), Some(&namespace)).status, 200);

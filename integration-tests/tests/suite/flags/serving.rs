@@ -57,13 +57,13 @@ fn handshake_takes_the_key_that_the_client_has_sent() {
     for flag in ["", "--tls-curve-preferences=24,23,29,4588"] {
         let flags = format!("--tls-cert-file={{dir}}/own --tls-private-key-file={{dir}}/own {flag}");
         let server = start(&flags, &[("own", &own)]);
-        // rustls sends a key for the first group that it lists.
-        for (kx_groups, expected, kind) in [
-            (vec![X25519, SECP256R1, SECP384R1], X25519, HandshakeKind::Full),
-            (vec![SECP256R1, SECP384R1, X25519], SECP256R1, HandshakeKind::Full),
-            (vec![SECP384R1, X25519], SECP384R1, HandshakeKind::Full),
-            (vec![X25519MLKEM768, X25519, SECP384R1], X25519MLKEM768, HandshakeKind::Full),
-            (vec![X25519, X25519MLKEM768], X25519MLKEM768, HandshakeKind::FullWithHelloRetryRequest),
+        // rustls sends a key for its post-quantum group, or else for the first that it lists.
+        for (kx_groups, expected) in [
+            (vec![X25519, SECP256R1, SECP384R1], X25519),
+            (vec![SECP256R1, SECP384R1, X25519], SECP256R1),
+            (vec![SECP384R1, X25519], SECP384R1),
+            (vec![X25519MLKEM768, X25519, SECP384R1], X25519MLKEM768),
+            (vec![X25519, X25519MLKEM768], X25519MLKEM768),
         ] {
             let provider = rustls::crypto::CryptoProvider { kx_groups, ..aws_lc_rs::default_provider() };
             let client = ClientConfig::builder_with_provider(Arc::new(provider));
@@ -72,7 +72,7 @@ fn handshake_takes_the_key_that_the_client_has_sent() {
             let mut session = ClientConnection::new(Arc::new(client.with_no_client_auth()), name).unwrap();
             session.complete_io(&mut TcpStream::connect(("127.0.0.1", server.port())).unwrap()).unwrap();
             let group = session.negotiated_key_exchange_group().unwrap().name();
-            assert_eq!((group, session.handshake_kind()), (expected.name(), Some(kind)), "{flag}");
+            assert_eq!((group, session.handshake_kind()), (expected.name(), Some(HandshakeKind::Full)), "{flag}");
         }
     }
 }
