@@ -144,7 +144,7 @@ impl Collector {
             Err(Unresolved::NoKind | Unresolved::Rerouted) => return Ok(Outcome::Retry),
             Err(Unresolved::InNamespace | Unresolved::InvalidName) => return Ok(Outcome::Done),
         };
-        for owner in classes.solid.iter().filter(|owner| !self.remotes.is_watched(owner)) {
+        for owner in classes.solid.iter().filter(|owner| !self.remotes.is_watched(&self.monitors.graph(), owner)) {
             self.queues.delete.add_after(owner.uid.clone(), FIRST_POLL);
         }
         if let Some(owner) = classes.unseen.first().filter(|_| classes.solid.is_empty() && classes.waiting.is_empty()) {
@@ -180,11 +180,14 @@ impl Collector {
     /// Reads an owner that nothing watches, once for all its dependents, until it has none. When it is no longer found
     /// solid, they are queued, and each decides for itself.
     async fn poll_owner(&self, uid: &Str) -> Result<Outcome, Status> {
-        let dependent = self.monitors.graph().dependents(uid).find_map(|(_, node)| {
-            let is_polled = |owner: &&Reference| owner.uid == *uid && !self.remotes.is_watched(owner);
-            let reference = node.facts.owners.iter().find(is_polled).filter(|_| !node.facts.deleting)?;
-            Some((node.place.clone(), node.facts.uid.clone(), reference.clone()))
-        });
+        let dependent = {
+            let graph = self.monitors.graph();
+            let is_polled = |owner: &&Reference| owner.uid == *uid && !self.remotes.is_watched(&graph, owner);
+            graph.dependents(uid).find_map(|(_, node)| {
+                let reference = node.facts.owners.iter().find(is_polled).filter(|_| !node.facts.deleting)?;
+                Some((node.place.clone(), node.facts.uid.clone(), reference.clone()))
+            })
+        };
         let Some((place, dependent, reference)) = dependent else { return Ok(Outcome::Done) };
         let Some(live) = self.read(&place, &dependent).await? else { return Ok(Outcome::After(POLL_INTERVAL)) };
         if let Ok(Owner::Solid { .. }) | Err(Unresolved::Failed(_)) = self.owners.find(&reference, &place, &live).await

@@ -24,7 +24,7 @@ use tokio::{
 
 use super::{
     facts::{Facts, Reference},
-    graph::Place,
+    graph::{Graph, Place},
     monitors::{Monitors, is_monitored},
     source::Source,
 };
@@ -75,13 +75,13 @@ impl Remotes {
     }
 
     /// Returns whether a monitor or a follower would report an owner's deletion.
-    pub(super) fn is_watched(&self, owner: &Reference) -> bool {
+    pub(super) fn is_watched(&self, graph: &Graph<Source>, owner: &Reference) -> bool {
         if let Some(kind) = self.kinds.list().find(&owner.api_version, &owner.kind) {
             return is_monitored(kind);
         }
 
         // Of the resources that share a kind, only some may have a follower.
-        let seen_in = self.monitors.graph().aggregated_plural(owner);
+        let seen_in = graph.aggregated_plural(owner);
         let (group, _) = owner.group_version();
         self.running.lock().values().any(|Running { resource, .. }| {
             let is_own = seen_in.as_ref().is_none_or(|plural| *plural == resource.plural);
