@@ -405,6 +405,36 @@ fn installing_operators_keeps_history_and_pages() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
+fn rewritten_role_needs_no_etcd() {
+    let etcd = Etcd::start();
+    let mut server = Server::prepare();
+    server.set_arguments(&[&format!("--etcd-servers={}", etcd.url())]);
+    server.run();
+    let role = json!({"rules": [{"apiGroups": [""], "resources": ["secrets"], "verbs": ["list", "watch"]}]});
+    let roles = rbac_path("ClusterRole", "");
+    put(&server, &roles, "reader", role.clone());
+    bind_bob(&server, "ClusterRoleBinding", "reader");
+    let start = put(&server, SECRETS, "a", json!({}));
+    let replaced = put(&server, SECRETS, "a", json!({}));
+    let last = put(&server, SECRETS, "end", json!({}));
+    put(&server, SECRETS, "a", json!({}));
+
+    let written = (0..20).map(|_| put(&server, &roles, "reader", role.clone())).max();
+    let cached_role = format!("{roles}/reader?resourceVersion=0");
+    server.in_the_end("the role is cached", || {
+        Some(revision(&server.request("GET", &cached_role, None).json())) == written
+    });
+    let cached_secrets = format!("{SECRETS}?resourceVersion={last}");
+    assert_eq!(bob_gets(&server, &cached_secrets), 200);
+
+    etcd.freeze(true);
+    let shown = events(&server, "bobtoken", &format!("{SECRETS}?watch=true&resourceVersion={start}"));
+    etcd.freeze(false);
+    assert_eq!(shown[0]["object"]["metadata"]["resourceVersion"], replaced.to_string(), "{shown:?}");
+}
+
+#[test]
 fn reads_of_the_present_are_never_refused() {
     let server = Server::start();
     let old = put(&server, SECRETS, "end", json!({}));

@@ -354,8 +354,26 @@ impl Cache {
         if let Some(past) = self.shared.past.get(at) {
             return Ok(past.get(key).cloned());
         }
+        // A local store answers faster than a search of the window. A remote one costs a request, and may be down.
+        if self.store.delivered_revision().is_none()
+            && let Some(entry) = self.get_from_window(key, at)
+        {
+            return Ok(entry);
+        }
         let found = self.store.get_at(key, at).await.map_err(|error| CacheError::of_past(error, Some(at)))?;
         Ok(found.map(|found| self.entry_of(found)))
+    }
+
+    /// Returns what a key had at a revision, if the cache has reached that revision and the window has all later changes.
+    #[allow(clippy::option_option, reason = "the inner one is the key's entry, as `get` returns it")]
+    fn get_from_window(&self, key: &str, at: Revision) -> Option<Option<CacheEntry>> {
+        if self.phase() == Phase::Starting || !self.has(at) || at < self.shared.epoch().start() {
+            return None;
+        }
+        let published = unless_freed(self.shared.latest()).ok()?;
+        let newest_first = self.shared.window.backwards(at, published.revision())?;
+        let next_change = newest_first.iter().rfind(|change| *change.key == *key);
+        Some(next_change.map_or_else(|| published.get(key).cloned(), |change| change.previous.clone()))
     }
 
     /// Rejects a revision that the store has compacted, even if the cache could still rebuild its state. A continue
