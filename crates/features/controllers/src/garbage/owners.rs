@@ -1,5 +1,5 @@
-//! Checks an object's owners for existence against live state. Not even absence is cached, because restoring the store
-//! may bring an owner back.
+//! Checks an object's owners for existence against live state. Not even the absence of a stored owner is cached, because
+//! restoring the store may bring the owner back.
 //!
 //! Differs: adding or removing an APIService deletes no owner, although requests no longer find it. Upstream then
 //! deletes its dependents.
@@ -10,6 +10,7 @@ use apimachinery::{
     json::scan,
     meta::{GrRef, Meta, status::Status},
 };
+use auth::ExpiringCache;
 use generic_server::table::Lookup;
 use parking_lot::Mutex;
 use registry::Lister;
@@ -35,6 +36,12 @@ use crate::{
 const SEARCH_INTERVAL: Duration = Duration::from_secs(10);
 /// Maximum number of owner searches remembered.
 const SEARCHED: usize = 1024;
+/// For how long an aggregated server's answer that an owner is absent also serves the owner's other dependents, and for
+/// how many owners. Such an answer may take a whole list.
+const ABSENCE_TTL: Duration = Duration::from_secs(5);
+const ABSENCE_CAPACITY: usize = 256;
+/// The length of the longest reference whose absence is kept.
+const ABSENCE_KEY_BYTES: usize = 1024;
 
 /// The state of an owner.
 #[derive(Debug, PartialEq, Eq)]
@@ -77,6 +84,8 @@ pub(super) struct Owners {
     definitions: Arc<Lister>,
     monitors: Arc<Monitors>,
     warnings: Arc<Warnings>,
+    /// The aggregated owners that were just found to be absent.
+    absent: ExpiringCache<()>,
     /// When each owner was searched for in all namespaces and whether it was found, by a hash of its UID, which
     /// may be any text.
     searched: Mutex<HashMap<u64, (Instant, bool)>>,
@@ -85,7 +94,8 @@ pub(super) struct Owners {
 impl Owners {
     pub(super) fn new(shared: &ControllerContext, monitors: Arc<Monitors>, warnings: Arc<Warnings>) -> Self {
         let (kinds, definitions) = (shared.kinds.clone(), shared.definitions.clone());
-        Owners { client: shared.client(), kinds, definitions, monitors, warnings, searched: Mutex::default() }
+        let absent = ExpiringCache::new(ABSENCE_CAPACITY);
+        Owners { client: shared.client(), kinds, definitions, monitors, warnings, absent, searched: Mutex::default() }
     }
 
     /// Returns the state of an owner of the dependent at `place`.
@@ -229,6 +239,12 @@ impl Owners {
         reference: &Reference,
         namespace: &str,
     ) -> Result<Option<Facts>, Unresolved> {
+        let Reference { api_version, kind, name, uid, .. } = reference;
+        let key = format!("{:?}", (api_version, kind, namespace, name, uid)).into_bytes();
+        if self.absent.get(&key).is_some() {
+            return Ok(None);
+        }
+
         let (group, version) = reference.group_version();
         let resources =
             remote::find(&self.client, group, version, &reference.kind).await.map_err(Unresolved::Failed)?;
@@ -254,7 +270,14 @@ impl Owners {
                 Err(status) => doubt = Some(Unresolved::Failed(status)),
             }
         }
-        doubt.map_or(Ok(None), Err)
+        if let Some(doubt) = doubt {
+            return Err(doubt);
+        }
+        // A UID may be any text.
+        if key.len() <= ABSENCE_KEY_BYTES {
+            self.absent.insert(&key, (), ABSENCE_TTL);
+        }
+        Ok(None)
     }
 
     /// Emits an event if an owner is in another namespace.
