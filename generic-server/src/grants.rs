@@ -23,10 +23,7 @@ use supervisor::WeakMap;
 use tokio::time::{Instant, Sleep, sleep_until};
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
-use crate::{
-    body::{Body, BodyError},
-    request::Request,
-};
+use crate::body::{Body, BodyError};
 
 /// The time between two checks of what a token stands on.
 const TOKEN_INTERVAL: Duration = Duration::from_secs(2);
@@ -172,9 +169,9 @@ pub(crate) struct Grants {
 pub(crate) struct StreamGrants(pub(crate) Arc<Mutex<Grants>>);
 
 impl StreamGrants {
-    /// Returns the grants that a request has so far. Only a stream has any.
-    pub(crate) fn of(request: &Request) -> Grants {
-        request.extensions.get::<Self>().map(|grants| grants.0.lock().clone()).unwrap_or_default()
+    /// Returns the grants that a request has so far, given its extensions. Only a stream has any.
+    pub(crate) fn of(request: &http::Extensions) -> Grants {
+        request.get::<Self>().map(|grants| grants.0.lock().clone()).unwrap_or_default()
     }
 }
 

@@ -156,7 +156,7 @@ async fn relay(
     let mut body = request.body.take().map_or_else(Body::empty, Body::wrap);
     // The response is cut off only while its client reads it, so the upload needs a cutoff of its own.
     if !http_body::Body::is_end_stream(&body) {
-        body = StreamGrants::of(request).without_upload().limit(body, Ending::Abort);
+        body = StreamGrants::of(&request.extensions).without_upload().limit(body, Ending::Abort);
     }
     relaying::set(true);
     let response = send(client, balancer, request.method.clone(), target, headers, body).await;

@@ -123,7 +123,7 @@ impl Snapshots {
     pub async fn receive(&self, request: &mut Request) -> Result<(TempDir, PathBuf), Status> {
         let folder = tempfile::Builder::new().prefix(PREFIX).tempdir_in(&self.dir).map_err(Status::internal_error)?;
         let path = folder.path().join("store");
-        let grants = StreamGrants::of(request);
+        let grants = StreamGrants::of(&request.extensions);
         let received = grants.unless_withdrawn(Box::pin(receive(request, &path))).await;
         received.unwrap_or_else(|| Err(grants.refusal())).map(|()| (folder, path))
     }

@@ -80,7 +80,7 @@ type Work = Box<dyn FnOnce(Switched) -> BoxFuture<'static, ()> + Send>;
 fn switch_boxed(request: &mut Request, headers: HeaderMap, work: Work) -> Result<Response, Status> {
     let client = request.extensions.remove::<OnUpgrade>();
     let client = client.ok_or_else(|| Status::bad_request("Upgrade request required"))?;
-    let grants = StreamGrants::of(request);
+    let grants = StreamGrants::of(&request.extensions);
     let tunnel = Tunnel::default();
     let held = tunnel.clone();
     tokio::spawn(async move {
