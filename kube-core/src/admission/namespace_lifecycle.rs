@@ -97,7 +97,8 @@ impl NamespaceLifecycle {
         let why = format!(
             "objects of an earlier namespace with this name remain ({}), and the new namespace would inherit them; \
              delete them first with `kubectl delete --namespace={} RESOURCE --all`, and remove any finalizers that hold \
-             them. If a resource is no longer served, serve it again to delete its objects",
+             them. If a resource is no longer served, or an APIService hides its stored objects, serve it again to \
+             delete them, or delete its CRD",
             counts.join(", "),
             a.name
         );

@@ -67,7 +67,10 @@ impl Judge for AccessReview {
         let decision = if let Some(certificates) = &review.certificates
             && certificates.has_revoked_certificate(&user).await
         {
-            Decision::deny("the client certificate is revoked")
+            Decision::deny(
+                "the client certificate is revoked, or its user has a revocation and the API server does not know this \
+                 certificate yet; a valid one becomes known with its first request to the API server",
+            )
         } else {
             // Callers cache a refusal, so an undecided review has to fail.
             auth::decide(&*self.authorizer, &info, &user).await?
