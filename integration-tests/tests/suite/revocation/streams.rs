@@ -78,7 +78,12 @@ impl Backend {
             // This goes on until all buffers on the way to the client are full.
             stream.sock.set_write_timeout(Some(Duration::from_millis(300)))?;
             let chunk = format!("4000\r\n{}\r\n", "x".repeat(0x4000));
-            while stream.write_all(chunk.as_bytes()).is_ok() {}
+            // A write to the stream itself would wait for input once the socket is full.
+            while stream.conn.write_tls(&mut stream.sock).is_ok() {
+                if !stream.conn.wants_write() {
+                    stream.conn.writer().write_all(chunk.as_bytes())?;
+                }
+            }
         }
 
         open_streams.fetch_add(1, Ordering::SeqCst);
@@ -248,7 +253,7 @@ fn nodes_and_webhooks_are_asked_again() {
 #[test]
 #[ignore = "slow"]
 fn only_watches_end_after_their_credential_expires() {
-    const LIFETIME: Duration = Duration::from_secs(8);
+    const LIFETIME: Duration = Duration::from_secs(10);
     const ISSUER: &str = "https://cluster.test";
     let server = Server::prepare();
     let [clients, proxies] = ["clients", "proxies"].map(Authority::new);
@@ -307,7 +312,7 @@ fn only_watches_end_after_their_credential_expires() {
         open(&server, &certified, &watch, WEBSOCKET),
         open(&server, &certified, "GET /apis/machines.test/v1/namespaces/default/machines?watch=true", ""),
         open(&server, &tls_config_with(&proxies.issue_until("a", expiry)), &watch, "X-Remote-User: a\r\n"),
-        open(&server, &tls_config(), &watch, &bearer(&signer.sign(&of_account))),
+        open(&server, &tls_config(), &watch, &bearer(&signer.sign_with(&json!({"alg": "ES256"}), &of_account))),
         open(&server, &tls_config(), &watch, &bearer(&provider.key().sign(&of_provider))),
         open(&server, &tls_config(), &watch, &bearer("abcdef.0123456789abcdef")),
     ];
