@@ -4,7 +4,7 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
 use backup::{LaterKeys, TrustedKeys};
-use continuous_backup::{BranchOrder, Fetched, Remote};
+use continuous_backup::{BranchOrder, Fetched, OtherBranch, Remote};
 use flags::Parsed;
 
 use super::{Later, progress, restore_file, say, warning};
@@ -38,13 +38,21 @@ fn later_states(flags: &Parsed, remote: &Remote, fetched: &Fetched) -> Result<La
     }
 
     let restored_keys = TrustedKeys::in_backup(fetched.file())?;
-    for branch in branches {
+    let mut descendants: Vec<(&OtherBranch, TrustedKeys)> = Vec::new();
+    for branch in &branches {
         let generation = branch.generation();
         let mut add = |file: &Path, name: String| {
             let mut keys = LaterKeys::in_backup(file, name.clone())?;
             later.trusted_keys.push((name, keys.trusted()));
             if branch.order == BranchOrder::Descends {
                 keys.follow(&restored_keys);
+            }
+            // The cluster may have left this branch, and gone on with the old keys by --revive-keys.
+            for (_, successor) in descendants.iter().filter(|(newer, _)| remote.began_after(newer, branch)) {
+                keys.forget_revived(&restored_keys, successor);
+            }
+            if branch.order == BranchOrder::Descends {
+                descendants.push((branch, keys.trusted()));
             }
             // A key that was still in use after such a branch had ended was revived, or the branch was only a drill.
             if branch.order != BranchOrder::EndedEarlier {
@@ -63,7 +71,7 @@ fn later_states(flags: &Parsed, remote: &Remote, fetched: &Fetched) -> Result<La
             "the newest state of generation {generation} cannot be read, so its later revocations are not kept; \
              repeat those that `kube-apiserver revoke --list` lacks, and any later replacement of a key"
         ));
-        if let Some(base) = remote.newest_base(&branch, fetched) {
+        if let Some(base) = remote.newest_base(branch, fetched) {
             // The warning covers a failure here too.
             let _ = add(base.path(), format!("the last readable base of generation {generation}"));
         }

@@ -66,6 +66,13 @@ impl LaterKeys {
         }
     }
 
+    /// No longer counts as replaced the keys of `restored` that a still later state of the cluster has taken back.
+    pub fn forget_revived(&mut self, restored: &TrustedKeys, successor: &TrustedKeys) {
+        for key in RootKey::all().filter(|key| restored.of_key(key) == successor.of_key(key)) {
+            self.replaced = &self.replaced - &restored.of_key(key);
+        }
+    }
+
     /// Returns the keys that are trusted there.
     pub fn trusted(&self) -> TrustedKeys {
         TrustedKeys::of(&self.files)

@@ -115,6 +115,7 @@ fn later_branch_decides() {
     remote.configure(&mut revived, &[]);
     run_without(&mut revived, &[]);
     assert!(keys(&remote.restore(&[&generation(&revived)])) == first, "a revived key stays");
+    assert!(keys(&remote.restore(&[&at, &generation(&revived)])) == first, "the abandoned branch replaces nothing");
 
     run_without(&mut server, &["ca.key", "ca.crt"]);
     assert!(keys(&remote.restore(&[&generation(&revived)])) == keys(&server));

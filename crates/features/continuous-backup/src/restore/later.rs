@@ -57,6 +57,15 @@ impl Remote {
         heads.into_iter().map(|head| OtherBranch { head, order: order_of(head) }).collect()
     }
 
+    /// Returns whether the store of one branch was restored and first uploaded after another branch had ended.
+    pub fn began_after(&self, branch: &OtherBranch, other: &OtherBranch) -> bool {
+        let own = self.catalog.lineage(branch.head).filter(|(id, _)| id.store == branch.head.store);
+        let starts = own.flat_map(|(_, generation)| generation.chains.values()).filter_map(|chain| chain.start());
+        let began = starts.map(|moment| moment.time).min();
+        let ended = self.catalog.generations[&other.head].end();
+        began.zip(ended).is_some_and(|(began, ended)| began > ended.time)
+    }
+
     /// Returns the newest base of a branch that can be read, unless that base is earlier than `fetched`. Each change of a
     /// key causes a base, so a damaged segment hides none.
     pub fn newest_base(&self, branch: &OtherBranch, fetched: &Fetched) -> Option<ScratchFile> {
