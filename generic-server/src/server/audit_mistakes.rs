@@ -30,19 +30,48 @@ pub(super) const VERBS: [&str; 13] = [
 /// The lists in a rule that select requests, apart from `resources`. None of them has wildcards.
 const SELECTORS: [&str; 4] = ["users", "userGroups", "verbs", "namespaces"];
 
+/// The keys that RBAC has where an audit rule has others, each with the audit rule's.
+const RBAC_RULE_KEYS: [(&str, &str); 3] = [("groups", "userGroups"), ("group", "userGroups"), ("subjects", "users")];
+/// The same for an entry of `resources`.
+const RBAC_ENTRY_KEYS: [(&str, &str); 2] = [("apiGroup", "group"), ("apiGroups", "group")];
+
 /// A resource whose bodies hold credentials.
 struct Sensitive {
     group: &'static str,
     resource: &'static str,
     subresource: Option<&'static str>,
+    is_namespaced: bool,
+    /// Whether `create` is its only verb.
+    is_create_only: bool,
     /// What an error calls the bodies.
     plural: &'static str,
 }
 
 const SENSITIVE: [Sensitive; 3] = [
-    Sensitive { group: "", resource: "secrets", subresource: None, plural: "Secrets" },
-    Sensitive { group: "", resource: "serviceaccounts", subresource: Some("token"), plural: "TokenRequests" },
-    Sensitive { group: "authentication.k8s.io", resource: "tokenreviews", subresource: None, plural: "TokenReviews" },
+    Sensitive {
+        group: "",
+        resource: "secrets",
+        subresource: None,
+        is_namespaced: true,
+        is_create_only: false,
+        plural: "Secrets",
+    },
+    Sensitive {
+        group: "",
+        resource: "serviceaccounts",
+        subresource: Some("token"),
+        is_namespaced: true,
+        is_create_only: true,
+        plural: "TokenRequests",
+    },
+    Sensitive {
+        group: "authentication.k8s.io",
+        resource: "tokenreviews",
+        subresource: None,
+        is_namespaced: false,
+        is_create_only: true,
+        plural: "TokenReviews",
+    },
 ];
 
 /// Returns the first mistake that must stop the start.
@@ -66,7 +95,15 @@ fn hidden_requests(rules: &[Value]) -> Option<(String, String)> {
 fn misspelled_selector(rule: &Value) -> Option<MisspelledKey> {
     let entry = [config::text("group"), config::texts("resources"), config::texts("resourceNames")];
     let others = [config::texts("nonResourceURLs"), config::list("resources", config::object("entry", entry))];
-    config::misspelled_key(rule, &config::object("rule", SELECTORS.map(config::texts).into_iter().chain(others)))
+    let shape = config::object("rule", SELECTORS.map(config::texts).into_iter().chain(others));
+
+    let borrowed = |object: &Value, &(given, meant): &(&str, &str)| {
+        object.get(given).map(|_| MisspelledKey { given: given.into(), meant: meant.into() })
+    };
+    let in_entry = |entry| RBAC_ENTRY_KEYS.iter().find_map(|keys| borrowed(entry, keys));
+    config::misspelled_key(rule, &shape)
+        .or_else(|| RBAC_RULE_KEYS.iter().find_map(|keys| borrowed(rule, keys)))
+        .or_else(|| items(rule, &["resources"]).iter().find_map(in_entry))
 }
 
 fn records_bodies(rule: &Value) -> bool {
@@ -96,6 +133,11 @@ impl Sensitive {
     }
 
     fn may_match(&self, rule: &Value) -> bool {
+        // Requests without a namespace match the empty one.
+        let lacks = |key, name| !items(rule, &[key]).is_empty() && names(rule, key).all(|given| given != name);
+        if (self.is_create_only && lacks("verbs", "create")) || (!self.is_namespaced && lacks("namespaces", "")) {
+            return false;
+        }
         match items(rule, &["resources"]) {
             [] => items(rule, &["nonResourceURLs"]).is_empty(),
             entries => entries.iter().any(|entry| self.is_in(entry)),
@@ -105,8 +147,8 @@ impl Sensitive {
     /// Returns whether a rule that [may match](Self::may_match) does so for every user, verb and object.
     fn always_matches(&self, rule: &Value) -> bool {
         let names_objects = |entry: &Value| self.is_in(entry) && !items(entry, &["resourceNames"]).is_empty();
-        !items(rule, &["resources"]).iter().any(names_objects)
-            && SELECTORS.iter().all(|key| items(rule, &[key]).is_empty())
+        let narrows = |key: &&str| !items(rule, &[key]).is_empty() && !(*key == "verbs" && self.is_create_only);
+        !items(rule, &["resources"]).iter().any(names_objects) && !SELECTORS.iter().any(narrows)
     }
 
     /// Returns whether an entry of a rule's `resources` includes this resource.

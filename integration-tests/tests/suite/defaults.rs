@@ -268,6 +268,10 @@ fn audit_rules_keep_tokens_out_and_requests_in() {
         (protect("", "serviceaccounts/tokens"), Some("the content of TokenRequests")),
         (protect("", "tokenreviews"), Some("the content of TokenReviews")),
         (json!([{"level": "None", "nonResourceUrls": ["/healthz"]}]), Some("hides other requests too")),
+        (json!([{"level": "None", "groups": ["system:nodes"]}]), Some("did you mean \"userGroups\"?")),
+        (json!([{"level": "None", "resources": [{"apiGroup": "apps"}]}]), Some("did you mean \"group\"?")),
+        (json!([protect("", "tokenreviews")[0], {"level": "Request", "verbs": ["delete"]}]), None),
+        (json!([protect("", "tokenreviews")[0], {"level": "Request", "namespaces": ["a"]}]), None),
         (protect("", "serviceaccounts/token"), None),
         (protect("", "serviceaccounts"), None),
         (protect("", "secrets/*"), None),
@@ -318,6 +322,7 @@ fn misspelled_admission_file_stops_the_start() {
         "limitedResources": [{"resource": "pod", "matchContains": ["cpu"]}]});
     for (plugin, configuration, meant) in [
         ("PodSecurty", json!({}), Some("PodSecurity")),
+        ("PodSecurityAdmission", json!({}), Some("PodSecurity")),
         ("podnodeselector", valid.clone(), Some("PodNodeSelector")),
         ("PodNodeSelector", selectors("podNodeSelectorPluginConfg", "a"), Some("podNodeSelectorPluginConfig")),
         (

@@ -90,7 +90,9 @@ fn unconfigured_near_miss(
     if name == "PodSecurityPolicy" {
         return None;
     }
-    let meant = nearest(name, known.iter().copied())?;
+    // As in `PodSecurityAdmission`.
+    let extended = || known.iter().copied().find(|plugin| name.starts_with(plugin));
+    let meant = nearest(name, known.iter().copied()).or_else(extended)?;
     let takes_configuration = manifests::is_for(meant) || plugin_files::is_for(meant);
     let has_entry = entries.iter().any(|entry| entry.str_at(&["name"]) == Some(meant));
     (takes_configuration && running.contains(&meant) && !has_entry).then_some(meant)
