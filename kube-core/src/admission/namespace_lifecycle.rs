@@ -96,9 +96,9 @@ impl NamespaceLifecycle {
         let counts: Vec<_> = counts.iter().map(|(resource, count)| format!("{resource}: {count}")).collect();
         let why = format!(
             "objects of an earlier namespace with this name remain ({}), and the new namespace would inherit them; \
-             delete them first with `kubectl delete --namespace={} RESOURCE --all`, and remove any finalizers that hold \
-             them. If a resource is no longer served, or an APIService hides its stored objects, serve it again to \
-             delete them, or delete its CRD",
+             delete them first with `kubectl delete --namespace={} RESOURCE --all`, add `--force` for pods whose \
+             node is gone, and remove any finalizers that hold them. If a resource is no longer served, or an \
+             APIService hides its stored objects, serve it again to delete them, or delete its CRD",
             counts.join(", "),
             a.name
         );
