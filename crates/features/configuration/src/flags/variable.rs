@@ -126,7 +126,8 @@ mod tests {
         let expected = [("record-refusals", "true"), ("cert-dir", "certs"), ("data-dir", "certs")];
         assert_eq!(Vec::from_iter(flags.arguments()), expected);
         let flags = added("--etcd-servers=").after(&parse(["--etcd-servers=a:1".into()]).expect("valid"));
-        assert!(flags.is_given("data-dir") && crate::data_dir::of(&flags) == crate::data_dir::default());
+        assert!(flags.is_given("data-dir"));
+        assert_eq!(flags.text("data-dir"), parse([]).expect("valid").text("data-dir"));
     }
 
     #[test]
