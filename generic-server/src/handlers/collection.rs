@@ -12,6 +12,7 @@ use super::{
     list::{self, Page},
     list_options::{ListOptions, Selection},
     replaced_versions::{self, EarlyEvents},
+    restore_check::RestoreCheck,
     reused_namespace,
     transform::View,
 };
@@ -59,6 +60,7 @@ impl Collection for Cached {
 
     async fn watch(&self, request: (&Target, &View), _: &Arc<Selection>, from: (Start, WatchOptions)) -> Opened {
         let ((target, view), (start, options)) = (request, from);
+        let restores = RestoreCheck::of(target);
         if let Start::After(revision) = start
             && target.registry.is_expired(revision).await?
         {
@@ -81,7 +83,7 @@ impl Collection for Cached {
             other => other,
         };
         match target.registry.cache().watch(start, options).await {
-            Ok(watcher) => Ok(Ok(Feed::Cache(watcher, early))),
+            Ok(watcher) => Ok(Ok(Feed::Cache { watcher, early, restores })),
             Err(error @ (CacheError::Expired { .. } | CacheError::TooLarge { .. })) => Ok(Err(read_error(&error))),
             Err(error) => Err(read_error(&error)),
         }
@@ -120,39 +122,47 @@ impl Collection for Backed<'_> {
 /// The source of a watch's events.
 #[allow(clippy::large_enum_variant, reason = "the large one is the usual one")]
 pub(super) enum Feed {
-    Cache(Watcher, Option<Box<EarlyEvents>>),
+    Cache { watcher: Watcher, early: Option<Box<EarlyEvents>>, restores: Option<Box<RestoreCheck>> },
     External(external::Events),
 }
 
 impl Feed {
     /// Returns whether the cache has initial events that it has not handed out.
     pub(super) fn is_in_initial_state(&self) -> bool {
-        matches!(self, Feed::Cache(watcher, _) if watcher.is_in_initial_state())
+        matches!(self, Feed::Cache { watcher, .. } if watcher.is_in_initial_state())
     }
 
     /// Returns whether the event that was just read belongs to the initial state, or marks its end.
     pub(super) fn is_initial(&self, event: &WatchEvent) -> bool {
         match (self, event) {
             (Feed::External(events), _) => events.is_in_initial_state(),
-            (Feed::Cache(..), WatchEvent::Object { change, .. }) => change.is_none(),
-            (Feed::Cache(..), WatchEvent::Bookmark { initial_events_end, .. }) => *initial_events_end,
+            (Feed::Cache { .. }, WatchEvent::Object { change, .. }) => change.is_none(),
+            (Feed::Cache { .. }, WatchEvent::Bookmark { initial_events_end, .. }) => *initial_events_end,
         }
     }
 
     /// Returns the next event. A failure has a status if the client must be told.
     pub(super) async fn next(&mut self) -> Option<Result<WatchEvent, Option<Status>>> {
-        Some(match self {
-            Feed::Cache(watcher, early) => match watcher.next().await? {
-                Ok(event) => {
-                    early.take_if(|early| early.end_before(&event));
-                    let is_hidden = early.as_ref().is_some_and(|early| early.hides(&event));
-                    if is_hidden { Err(Some(access_history::expired())) } else { Ok(event) }
-                }
-                Err(_) => Err(watcher.is_void().then(|| {
-                    Status::expired("the storage was restored to an earlier state, or its cache lost a change")
-                })),
-            },
-            Feed::External(events) => events.next().await?.map_err(Some),
-        })
+        let (watcher, early, restores) = match self {
+            Feed::Cache { watcher, early, restores } => (watcher, early, restores),
+            Feed::External(events) => return Some(events.next().await?.map_err(Some)),
+        };
+        let read = match restores.as_mut().and_then(|check| check.take_held()) {
+            Some(event) => Ok(event),
+            None => watcher.next().await?,
+        };
+        let Ok(mut event) = read else {
+            let void = || Status::expired("the storage was restored to an earlier state, or its cache lost a change");
+            return Some(Err(watcher.is_void().then(void)));
+        };
+
+        if let Some(check) = restores {
+            // The client's next request gets the refusal.
+            let Some(admitted) = check.admit(event).await else { return Some(Err(None)) };
+            event = admitted;
+        }
+        early.take_if(|early| early.end_before(&event));
+        let is_hidden = early.as_ref().is_some_and(|early| early.hides(&event));
+        Some(if is_hidden { Err(Some(access_history::expired())) } else { Ok(event) })
     }
 }

@@ -21,6 +21,7 @@ mod permission;
 mod point_in_time;
 mod read_ahead;
 mod replaced_versions;
+mod restore_check;
 mod reused_namespace;
 pub mod scale;
 mod scale_fields;

@@ -3,7 +3,10 @@
 //! A restore brings objects back with their UIDs, and leaves unchanged ones at their revisions. No precondition can
 //! therefore tell that the reason for a write, read before a restore, no longer holds after it.
 
-use std::sync::Arc;
+use std::sync::{
+    Arc,
+    atomic::{AtomicU64, Ordering::SeqCst},
+};
 
 use tokio::sync::{
     OwnedRwLockReadGuard, OwnedRwLockWriteGuard, RwLock,
@@ -23,11 +26,17 @@ pub struct RestoreGate {
     /// The number of restores that are waiting or running.
     restores: watch::Sender<usize>,
     log: broadcast::Sender<RestoredKeys>,
+    commit_stamp: Arc<AtomicU64>,
 }
 
 impl Default for RestoreGate {
     fn default() -> Self {
-        RestoreGate { holds: Arc::default(), restores: Default::default(), log: broadcast::Sender::new(LOG_CAPACITY) }
+        RestoreGate {
+            holds: Arc::default(),
+            restores: Default::default(),
+            log: broadcast::Sender::new(LOG_CAPACITY),
+            commit_stamp: Arc::default(),
+        }
     }
 }
 
@@ -38,6 +47,16 @@ impl RestoreGate {
         let _ = self.restores.subscribe().wait_for(|restores| *restores == 0).await;
         let _held = self.holds.clone().read_owned().await;
         RestoreHold { _held, restores: self.restores.clone(), log: self.log.clone(), epoch: Epoch::default() }
+    }
+
+    /// Returns a number that grows when a restore begins to hand its commit to the caches, and again when it has finished.
+    /// It is odd in between.
+    pub fn commit_stamp(&self) -> u64 {
+        self.commit_stamp.load(SeqCst)
+    }
+
+    pub(crate) fn advance_commit_stamp(&self) {
+        self.commit_stamp.fetch_add(1, SeqCst);
     }
 
     /// Begins a restore of all keys. Interrupts all holds and waits until they are dropped.

@@ -370,6 +370,23 @@ fn restored_access_begins_when_the_restore_ends() {
 }
 
 #[test]
+fn open_watch_shows_a_restore_only_while_allowed() {
+    let server = Server::start();
+    put(&server, SECRETS, "end", json!({}));
+    let without_bob = server.request("GET", SNAPSHOT, None).body;
+    bind_bob(&server, "RoleBinding", "cluster-admin");
+    let with_bob = server.request("GET", SNAPSHOT, None).body;
+
+    for (snapshot, expected) in [(with_bob, Some(json!("ADDED"))), (without_bob, None)] {
+        delete(&server, SECRETS, "end");
+        let mut watch = Watch::open_as(server.port(), "bobtoken", &format!("{SECRETS}?watch=true")).expect("a watch");
+        let restored = send(server.port(), "PUT", SNAPSHOT, "application/octet-stream", &snapshot).expect("an answer");
+        assert_eq!(restored.status, 200);
+        assert_eq!(watch.next_event().map(|event| event["type"].clone()), expected);
+    }
+}
+
+#[test]
 fn installing_operators_keeps_history_and_pages() {
     let mut server = Server::prepare();
     server.set_arguments(&["--controllers=clusterrole-aggregation"]);

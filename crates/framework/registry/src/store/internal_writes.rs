@@ -44,6 +44,11 @@ where
 }
 
 impl Lister {
+    /// Returns the gate that restores pass, if the store can be restored while it is open.
+    pub fn restore_gate(&self) -> Option<storage::RestoreGate> {
+        self.store.restore_gate()
+    }
+
     /// Delays restores of the store until the hold is dropped. Work that writes because of what it has read takes a
     /// hold first, and starts over when the hold is interrupted.
     pub async fn hold_restores(&self) -> RestoreHold {

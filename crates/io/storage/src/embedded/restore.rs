@@ -71,8 +71,10 @@ impl Writer {
         self.admit_whole(&batch)?;
         self.bypass_journal(&batch)?;
         self.shared.restoring.store(true, Ordering::SeqCst);
+        self.shared.restore_gate.advance_commit_stamp();
         let delivery = self.publish(batch);
         self.deliveries.run(delivery);
+        self.shared.restore_gate.advance_commit_stamp();
         self.shared.restoring.store(false, Ordering::SeqCst);
         Ok(())
     }
