@@ -38,7 +38,7 @@ fn later_states(flags: &Parsed, remote: &Remote, fetched: &Fetched) -> Result<La
     }
 
     let restored_keys = TrustedKeys::in_backup(fetched.file())?;
-    let mut descendants: Vec<(&OtherBranch, TrustedKeys)> = Vec::new();
+    let mut newer_branches: Vec<(&OtherBranch, TrustedKeys)> = Vec::new();
     for branch in &branches {
         let generation = branch.generation();
         let mut add = |file: &Path, name: String| {
@@ -48,12 +48,10 @@ fn later_states(flags: &Parsed, remote: &Remote, fetched: &Fetched) -> Result<La
                 keys.follow(&restored_keys);
             }
             // The cluster may have left this branch, and gone on with the old keys by --revive-keys.
-            for (_, successor) in descendants.iter().filter(|(newer, _)| remote.began_after(newer, branch)) {
+            for (_, successor) in newer_branches.iter().filter(|(newer, _)| remote.began_after(newer, branch)) {
                 keys.forget_revived(&restored_keys, successor);
             }
-            if branch.order == BranchOrder::Descends {
-                descendants.push((branch, keys.trusted()));
-            }
+            newer_branches.push((branch, keys.trusted()));
             // A key that was still in use after such a branch had ended was revived, or the branch was only a drill.
             if branch.order != BranchOrder::EndedEarlier {
                 later.backups.keys.push(keys);

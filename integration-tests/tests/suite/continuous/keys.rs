@@ -122,6 +122,22 @@ fn later_branch_decides() {
 }
 
 #[test]
+fn revived_key_stays_for_a_moment_of_the_abandoned_branch() {
+    let remote = Remote::new();
+    let (mut server, at) = uploaded(&remote);
+    let first = keys(&server);
+    run_without(&mut server, &[]);
+    let later = remote.at_end();
+    run_without(&mut server, &TOKEN_KEY);
+    let abandoned = generation(&server);
+
+    let mut revived = remote.restore(&[&at, "--revive-keys"]);
+    remote.configure(&mut revived, &[]);
+    run_without(&mut revived, &[]);
+    assert!(keys(&remote.restore(&[&later, &abandoned])) == first);
+}
+
+#[test]
 fn replacement_before_a_restored_stores_first_start_counts() {
     let remote = Remote::new();
     let (_, at) = uploaded(&remote);
