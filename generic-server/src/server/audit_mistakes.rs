@@ -31,7 +31,14 @@ pub(super) const VERBS: [&str; 13] = [
 const SELECTORS: [&str; 4] = ["users", "userGroups", "verbs", "namespaces"];
 
 /// The keys that RBAC has where an audit rule has others, each with the audit rule's.
-const RBAC_RULE_KEYS: [(&str, &str); 3] = [("groups", "userGroups"), ("group", "userGroups"), ("subjects", "users")];
+const RBAC_RULE_KEYS: [(&str, &str); 6] = [
+    ("groups", "userGroups"),
+    ("group", "userGroups"),
+    ("subjects", "users"),
+    ("apiGroup", "resources[].group"),
+    ("apiGroups", "resources[].group"),
+    ("resourceNames", "resources[].resourceNames"),
+];
 /// The same for an entry of `resources`.
 const RBAC_ENTRY_KEYS: [(&str, &str); 2] = [("apiGroup", "group"), ("apiGroups", "group")];
 

@@ -268,6 +268,7 @@ fn audit_rules_keep_tokens_out_and_requests_in() {
         (protect("", "serviceaccounts/tokens"), Some("the content of TokenRequests")),
         (protect("", "tokenreviews"), Some("the content of TokenReviews")),
         (json!([{"level": "None", "nonResourceUrls": ["/healthz"]}]), Some("hides other requests too")),
+        (json!([{"level": "None", "apiGroups": ["apps"]}]), Some("did you mean \"resources[].group\"?")),
         (json!([{"level": "None", "groups": ["system:nodes"]}]), Some("did you mean \"userGroups\"?")),
         (json!([{"level": "None", "resources": [{"apiGroup": "apps"}]}]), Some("did you mean \"group\"?")),
         (json!([protect("", "tokenreviews")[0], {"level": "Request", "verbs": ["delete"]}]), None),
