@@ -9,9 +9,11 @@ use apimachinery::{
 };
 
 const MANAGED_FIELDS: &[&str] = &["metadata", "managedFields"];
-/// Where an entry of `managedFields` has the annotation that a client-side apply writes.
-const LAST_APPLIED: &[&str] =
-    &["fieldsV1", "f:metadata", "f:annotations", "f:kubectl.kubernetes.io/last-applied-configuration"];
+/// Where an entry of `managedFields` has its annotations.
+const OWNED_ANNOTATIONS: &[&str] = &["fieldsV1", "f:metadata", "f:annotations"];
+/// The annotations that kubectl and Helm write when they apply an object on the client side.
+const CLIENT_SIDE_MARKS: [&str; 2] =
+    ["f:kubectl.kubernetes.io/last-applied-configuration", "f:meta.helm.sh/release-name"];
 /// The metadata that has no owner.
 const UNOWNED: [&str; 5] = ["name", "namespace", "creationTimestamp", "generation", "selfLink"];
 
@@ -44,9 +46,13 @@ pub(crate) fn other_applier<'a>(object: &'a Value, manager: &str) -> Option<&'a 
     items(object, MANAGED_FIELDS)
         .iter()
         .filter(|entry| entry.get("subresource").is_none())
-        .filter(|entry| applier(entry).is_some() || entry.at(LAST_APPLIED).is_some())
+        .filter(|entry| applier(entry).is_some() || applies_on_client_side(entry))
         .map(|entry| text(entry, &["manager"]))
         .find(|name| *name != manager)
+}
+
+fn applies_on_client_side(entry: &Value) -> bool {
+    entry.at(OWNED_ANNOTATIONS).is_some_and(|owned| CLIENT_SIDE_MARKS.iter().any(|mark| owned.get(mark).is_some()))
 }
 
 fn applier(entry: &Value) -> Option<&str> {

@@ -281,6 +281,7 @@ fn handed_over_objects_stay() {
         ("flux-label", json!({"metadata": {"labels": {flux: "disabled"}}}), Some(flux)),
         ("argo", annotated(argo_cd, "Validate=false, Prune=false"), Some(argo_cd)),
         ("client-side", annotated("kubectl.kubernetes.io/last-applied-configuration", "{}"), Some(applied)),
+        ("helm-release", annotated("meta.helm.sh/release-name", "app"), Some(applied)),
         ("flux-enabled", annotated(flux, "enabled"), None),
         ("argo-other", annotated(argo_cd, "PruneLast=false"), None),
         ("edited", json!({"data": {"key": "b"}}), None),
