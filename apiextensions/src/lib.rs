@@ -17,7 +17,7 @@ pub mod impact;
 mod server;
 mod serving;
 
-pub use definition::row;
+pub use definition::{command_to_end_allowed_loss, row};
 pub use guard::Safeguards;
 pub use server::{ApiExtensions, ExtensionsBuilder};
 pub use serving::{ConversionMetrics, Inspection, inspect};

@@ -26,3 +26,9 @@ pub(crate) const PROTECT: &str = "kube-apiserver/protect-objects";
 const UNPROTECT: &str = "false";
 /// The annotation that lifts the protection while the CRD has the generation in its value.
 const ALLOW_LOSS: &str = "kube-apiserver/allow-loss";
+
+/// Returns the command that removes a CRD's annotation, if that annotation allows the loss of its objects now.
+pub fn command_to_end_allowed_loss(crd: &apimachinery::Value) -> Option<String> {
+    let name = apimachinery::meta::Meta::of(crd).name();
+    Definition(crd).allows_loss_of(Definition(crd)).then(|| format!("kubectl annotate crd {name} {ALLOW_LOSS}-"))
+}

@@ -246,6 +246,19 @@ fn definition_comes_back_with_its_dependents() {
 }
 
 #[test]
+fn plan_names_a_loss_that_stays_allowed() {
+    let server = start(&[]);
+    let definition = format!("{CRDS}/{WIDGETS}");
+    define_widgets(&server);
+    for (generation, is_named) in [("1", true), ("0", false)] {
+        patch(&server, &definition, json!({"metadata": {"annotations": {"kube-apiserver/allow-loss": generation}}}));
+        delete(&server, &definition);
+        let plan = undelete(&server, &["crd", WIDGETS]).unwrap();
+        assert_eq!(plan.contains(&format!("annotate crd {WIDGETS} kube-apiserver/allow-loss-")), is_named, "{plan}");
+    }
+}
+
+#[test]
 fn second_deletion_of_a_definition_collects_newer_dependents() {
     for is_established in [true, false] {
         let (mut server, definition) = (Server::prepare(), format!("{CRDS}/{WIDGETS}"));

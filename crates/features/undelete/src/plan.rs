@@ -25,6 +25,8 @@ pub struct Plan {
     pub returning: BTreeMap<String, usize>,
     /// Those of them that give access.
     pub access: Vec<String>,
+    /// For each CRD among them whose annotation still allows a loss, the command that removes the annotation.
+    pub allowed_losses: Vec<String>,
     /// The Jobs among them that have not finished.
     pub jobs: Vec<String>,
     /// The claims among them whose volumes are lost, with the reasons.
@@ -62,6 +64,7 @@ impl Plan {
         for (heading, lines) in [
             ("These objects come back:", &counts(&self.returning)),
             ("This access returns:", &self.access),
+            ("The CRD comes back with an allowed loss. To protect its objects again, run:", &self.allowed_losses),
             ("These Jobs will run again:", &self.jobs),
             ("These claims have lost their volumes:", &self.lost_volumes),
             ("These need not come back:", &counts(&self.omitted)),

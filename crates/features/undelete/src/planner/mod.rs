@@ -213,6 +213,9 @@ impl<'a> Planner<'a> {
             *self.plan.returning.entry(object.place.resource.to_string()).or_default() += 1;
         }
         self.plan.access = access::describe(&self.present, &self.returning).await?;
+        let definitions = self.returning.iter().filter(|object| object.place.is(DEFINITIONS));
+        self.plan.allowed_losses =
+            definitions.filter_map(|crd| apiextensions::command_to_end_allowed_loss(&crd.content.value())).collect();
         let jobs = self.returning.iter().filter(|object| object.place.is(JOBS) && will_run(object));
         self.plan.jobs = jobs.map(|job| job.place.to_string()).collect();
         let mut groups = BTreeSet::new();
