@@ -124,10 +124,13 @@ fn later_branch_decides() {
 #[test]
 fn revived_key_stays_for_a_moment_of_the_abandoned_branch() {
     let remote = Remote::new();
-    let (mut server, at) = uploaded(&remote);
-    let first = keys(&server);
-    run_without(&mut server, &[]);
+    let mut server = remote.start(&[]);
+    upload(&server, "old");
+    let at = remote.at_end();
+    upload(&server, "newer");
     let later = remote.at_end();
+    server.terminate();
+    let first = keys(&server);
     run_without(&mut server, &TOKEN_KEY);
     let abandoned = generation(&server);
 
