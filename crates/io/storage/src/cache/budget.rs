@@ -53,7 +53,7 @@ pub fn memory_by_part() -> Vec<(&'static str, usize)> {
 }
 
 pub(super) struct Budget {
-    limit: usize,
+    pub(super) limit: usize,
     used: AtomicUsize,
     /// The number of shares that hold more than is guaranteed.
     large: AtomicUsize,

@@ -57,10 +57,11 @@ impl CacheLineage {
             let mut phase = predecessor.phase.subscribe();
             let _ = phase.wait_for(|phase| *phase != Phase::Starting).await;
 
-            let second_copy = self.share_of(&predecessor);
+            let second_copy = self.budget.share(uncompressed_bytes(&predecessor));
             if second_copy.is_exhausted() {
                 drop(second_copy);
                 stopped(phase).await;
+                self.note_release();
                 has_waited = true;
             } else {
                 tokio::spawn(hold_while_both_run(second_copy, phase, cache.phase.subscribe()));
@@ -77,9 +78,14 @@ impl CacheLineage {
 
     /// Records that a cache is about to be stopped and freed.
     pub(super) fn note_stop(&self, cache: &Shared) {
-        if self.share_of(cache).is_exhausted() {
-            *self.released_at.lock() = Some(Instant::now() + PAGE_RELEASE);
+        // Its size alone decides, since its successor may already hold a share of that size.
+        if uncompressed_bytes(cache) > self.budget.limit {
+            self.note_release();
         }
+    }
+
+    fn note_release(&self) {
+        *self.released_at.lock() = Some(Instant::now() + PAGE_RELEASE);
     }
 
     /// Adds a cache unless it is known, and returns the running ones that came before it.
@@ -93,12 +99,12 @@ impl CacheLineage {
         }
         earlier
     }
+}
 
-    /// Takes as much of the budget as a cache's objects need without compression.
-    fn share_of(&self, cache: &Shared) -> Share {
-        let objects = cache.latest();
-        self.budget.share(objects.tree().bytes() + objects.len() * OBJECT_OVERHEAD)
-    }
+/// Returns the memory that a cache's objects need without compression.
+fn uncompressed_bytes(cache: &Shared) -> usize {
+    let objects = cache.latest();
+    objects.tree().bytes() + objects.len() * OBJECT_OVERHEAD
 }
 
 async fn hold_while_both_run(_share: Share, one: watch::Receiver<Phase>, other: watch::Receiver<Phase>) {
