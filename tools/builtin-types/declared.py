@@ -19,10 +19,12 @@ TYPES = Path(__file__).parents[2] / "crates/foundation/apimachinery/src/schema/b
 MARKER = re.compile(r"\+?k8s:(\w+)(?:\((.*?)\))?(?:=(.*?))?(?: #.*)?")
 # The rules that the table spells as their markers do.
 VERBATIM = {"forbidden", "format", "immutable", "maxBytes", "maxItems", "maxLength", "maximum", "minimum"}
-VERBATIM |= {"monotonic", "required", "update"}
+VERBATIM |= {"maxProperties", "monotonic", "neq", "required", "update"}
 # These are read together with other markers. The registry validates names, which is all that `subfield` is used for.
 INDIRECT = {"customUnique", "ifMode", "item", "listMapKey", "listType", "modeDiscriminator", "opaqueType", "optional"}
-INDIRECT |= {"subfield", "unionMember", "unique"}
+INDIRECT |= {"subfield", "unionDiscriminator", "unionMember", "unique"}
+# These relate a field to another one, and so are rules of the struct.
+DEPENDENT = ("dependentForbidden", "dependentRequired")
 
 
 @dataclass
@@ -48,7 +50,7 @@ class Member:
 
 def markers(found: golang.Markers) -> Iterator[Marker]:
     """Yields the validation markers, in the order in which upstream runs them."""
-    for key, values in sorted(found.items()):
+    for key, values in sorted(found.items(), key=lambda item: item[0].partition("(")[0]):
         for text in values:
             rest, prefix, is_enforced = f"{key}={text}", "", True
             while match := MARKER.fullmatch(rest):
@@ -87,15 +89,20 @@ def list_rules(field: golang.Field) -> Iterator[str]:
 
 def member(owner: golang.Type, field: golang.Field) -> Member:
     start, name = re.findall(r"^(\*|\[\]|map\[.*?\]|)\*?(.*)", field.type)[0]
-    shape = "{}" if start.startswith("map") else start or "="
     present = {it.name for it in markers(field.markers)}
-    of, rules = owner.find(name), []
+    of = None if "opaqueType" in present else owner.find(name)
+    if not start and of and of.underlying and of.underlying.startswith("map["):
+        start = "map"
+    shape = "{}" if start.startswith("map") else start or "="
+    rules = []
     for marker in enforced(field.markers):
-        if marker.name in VERBATIM:
+        if marker.name in ("maximum", "minimum") and of and of.name == "Quantity":
+            rules.append(f"{marker.prefix}{marker.name}Quantity={marker.value}")
+        elif marker.name in VERBATIM:
             rules.append(marker.prefix + marker.name + f"={marker.value}" * bool(marker.value))
         elif marker.name == "customValidation":
             rules.append(f"{marker.prefix}format={owner.name}.{json_name(field)}")
-        elif marker.name not in INDIRECT:
+        elif marker.name not in INDIRECT and marker.name not in DEPENDENT:
             sys.exit(f"{table_name(owner)}.{field.name}: unknown marker {marker.name}")
     rules += list_rules(field)
     if of and of.underlying:
@@ -103,15 +110,27 @@ def member(owner: golang.Type, field: golang.Field) -> Member:
         rules += [f"{it.prefix}{each}enum={','.join(of.values())}" for it in enforced(of.markers, "enum")]
     if rules and shape == "=" and "optional" in present:
         rules.append("optional")
-    is_opaque = not of or of.underlying or ("opaqueType" in present and of.package.path.startswith("api/"))
-    return Member(json_name(field), shape, None if is_opaque else of, rules)
+    return Member(json_name(field), shape, None if not of or of.underlying else of, rules)
+
+
+def union_rule(of: golang.Type) -> str:
+    """Returns the rule of a struct's union. With a discriminator, each member is followed by its value of that."""
+    union = [(field, it) for field in of.fields for it in enforced(field.markers, "unionMember")]
+    switches = [json_name(field) for field in of.fields if enforced(field.markers, "unionDiscriminator")]
+    if switches:
+        cases = (f"{json_name(field)},{it.argument.removeprefix('memberName: ') or field.name}" for field, it in union)
+        return f"{union[0][1].prefix}unionDiscriminator={switches[0]},{','.join(cases)}"
+    return f"{union[0][1].prefix}union=" + ",".join(json_name(field) for field, _ in union)
 
 
 def members(of: golang.Type) -> Iterator[Member]:
     """Yields the rules of a struct as a whole, and then those of its fields."""
-    rules = []
-    if union := [(json_name(field), it) for field in of.fields for it in enforced(field.markers, "unionMember")]:
-        rules.append(f"{union[0][1].prefix}union=" + ",".join(name for name, _ in union))
+    rules: list[str] = []
+    first_of_union = next((field for field in of.fields if enforced(field.markers, "unionMember")), None)
+    for field in of.fields:
+        rules += (f"{it.prefix}{it.name}={json_name(field)},{it.argument}" for it in enforced(field.markers, *DEPENDENT))
+        if field is first_of_union:
+            rules.append(union_rule(of))
     for switch in (json_name(field) for field in of.fields if enforced(field.markers, "modeDiscriminator")):
         for field in sorted(of.fields, key=json_name):
             for it in enforced(field.markers, "ifMode"):

@@ -43,18 +43,26 @@ NEVER_NIL = {
 }
 
 
+# Modules that took over another one's types, which keep their names in OpenAPI: the module, and the earlier one.
+MOVED = {"apiextensions-api": "apiextensions-apiserver"}
+
+
 def name_of(declared: Type) -> str:
-    return f"{declared.package.path.replace('/', '.').removeprefix('api.')}.{declared.name}"
+    module, *path = declared.package.path.split("/")
+    return ".".join([MOVED.get(module, module), *path, declared.name]).removeprefix("api.")
 
 
 def path_of(name: str) -> str:
     """Returns the directory of a definition's package, below k8s.io."""
     path = name.split(".")[:-1]
+    path[0] = next((module for module, earlier in MOVED.items() if earlier == path[0]), path[0])
     return "/".join(path if len(path) > 2 else ["api", *path])
 
 
 def declaration(root: Path, name: str) -> Type | None:
-    return golang.package(root, path_of(name)).types.get(name.rsplit(".", 1)[1])
+    """Returns the declaration of a definition. An alias is none, since OpenAPI has only its target."""
+    declared = golang.package(root, path_of(name)).types.get(name.rsplit(".", 1)[1])
+    return None if declared and declared.is_alias else declared
 
 
 def resolved(owner: Type, go_type: str) -> Type:

@@ -22,8 +22,9 @@ TABLES = HERE.parent.parent / "crates/foundation/apimachinery/src/schema/builtin
 
 
 def parts(fields: dict[str, Any]) -> Iterator[tuple[str, str]]:
-    """Yields the step to each part that has a type of its own, and that type."""
-    for name, facts in sorted(fields.items()):
+    """Yields the step to each part that has a type of its own, and that type in the newest release."""
+    for name, oldest in sorted(fields.items()):
+        facts = oldest["changed"][-1][1] if "changed" in oldest else oldest
         for mark, shape in (("", facts), ("[]", facts.get("list")), ("{}", facts.get("map"))):
             if shape and "ref" in shape:
                 yield name + mark, shape["ref"]

@@ -38,11 +38,13 @@ class Type:
     imports: dict[str, str]
 
     def find(self, name: str) -> "Type | None":
-        """Resolves a name as this type's file does."""
+        """Resolves a name as this type's file does. An alias of a struct resolves to that struct."""
         alias, _, name = name.rpartition(".")
         if alias and alias not in self.imports:
             return None
-        return (package(self.package.root, self.imports[alias]) if alias else self.package).types.get(name)
+        found = (package(self.package.root, self.imports[alias]) if alias else self.package).types.get(name)
+        target = found.find(found.underlying) if found and found.is_alias and found.underlying else None
+        return target if target and not target.underlying else found
 
     def values(self) -> list[str]:
         """Returns the values of the constants of this type."""

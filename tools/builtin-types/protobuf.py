@@ -4,12 +4,12 @@ import re
 import sys
 from pathlib import Path
 
-from definitions import Facts
+from definitions import MOVED, Facts
 
 # By field name, the number and the type (`string`, `repeated Volume`, `map<string,string>`).
 Message = dict[str, tuple[int, str]]
 
-MODULES = ("api", "apimachinery/pkg", "apiextensions-apiserver/pkg", "kube-aggregator/pkg")
+MODULES = ("api", "apimachinery/pkg", "apiextensions-api/pkg", "kube-aggregator/pkg")
 MESSAGE = re.compile(r"^message (\w+) \{(.*?)^\}", re.MULTILINE | re.DOTALL)
 FIELD = re.compile(r"^\s*(?:optional |required )?(repeated [\w.]+|map<[^>]+>|[\w.]+) (\w+) = (\d+)", re.MULTILINE)
 SCALARS = {"string", "bytes", "bool", "int32", "int64", "uint32", "uint64", "double"}
@@ -23,6 +23,8 @@ def messages(root: Path) -> dict[str, Message]:
             sys.exit(f"no generated.proto is in {root / module}")
         for path in paths:
             text = re.sub(r"//.*", "", path.read_text())
+            for current, earlier in MOVED.items():
+                text = text.replace(f"k8s.io.{current}.".replace("-", "_"), f"k8s.io.{earlier}.".replace("-", "_"))
             package = re.findall(r"^package ([\w.]+);", text, re.MULTILINE)[0]
             for name, body in MESSAGE.findall(text):
                 found[f"{package}.{name}"] = {

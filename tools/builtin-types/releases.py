@@ -15,10 +15,10 @@ def exists(facts: Facts, minor: int) -> bool:
 
 def as_of(facts: Facts, minor: int) -> Facts:
     """Returns the facts of a definition or a field in one release."""
+    fields = {"fields": release(facts["fields"], minor)} if "fields" in facts else {}
     for since, changed in facts.get("changed", []):
         facts = changed if since <= minor else facts
-    facts = {key: value for key, value in facts.items() if key not in MARKS}
-    return facts | ({"fields": release(facts["fields"], minor)} if "fields" in facts else {})
+    return {key: value for key, value in facts.items() if key not in MARKS} | fields
 
 
 def release(table: Definitions, minor: int) -> Definitions:
@@ -46,19 +46,22 @@ def add(table: Definitions, new: Definitions, minor: int) -> None:
     for name, facts in new.items():
         if name not in table:
             table[name] = facts | {"since": minor}
-        elif "fields" in facts:
+            continue
+        if "fields" in facts:
             add(table[name]["fields"], facts["fields"], minor)
             numbers = [field["proto"][0] for field in table[name]["fields"].values() if "proto" in field]
-            if as_of(table[name], minor) != facts or len(set(numbers)) < len(numbers):
-                sys.exit(f"{name} reuses a protobuf number, or changed in more than its fields")
-        elif as_of(table[name], minor) != facts:
-            table[name].setdefault("changed", []).append([minor, facts])
+            if len(set(numbers)) < len(numbers):
+                sys.exit(f"{name} reuses a protobuf number")
+        if as_of(table[name], minor) != facts:
+            own = {key: value for key, value in facts.items() if key != "fields"}
+            table[name].setdefault("changed", []).append([minor, own])
 
 
 def mark_varying(table: Definitions) -> None:
     """Marks the definitions that differ between releases, at any depth."""
     fields = {name: facts.get("fields", {}) for name, facts in table.items()}
     found = {name for name in table if any(mark in field for field in fields[name].values() for mark in MARKS)}
+    found |= {name for name, facts in table.items() if "changed" in facts}
     while more := {name for name in table.keys() - found if any(part in found for _, part in parts(fields[name]))}:
         found |= more
     for name in found:
