@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use apimachinery::{
     Str, Value,
-    compatibility::{BINARY, Change},
+    compatibility::{Change, OLDEST_EXACT},
     meta::{GroupVersion, ip::Family},
     schema::{Schema, Shape, builtin},
 };
@@ -41,7 +41,7 @@ pub fn resources_of(release: u32) -> Vec<Resource> {
 fn declared_in(release: u32) -> Vec<Resource> {
     let mut rows = crate::groups::declared();
     rows.retain(|row| {
-        row.availability.introduced <= release && (release == BINARY || !row.availability.is_gone(release))
+        row.availability.introduced <= release && (release == OLDEST_EXACT || !row.availability.is_gone(release))
     });
     for row in &mut rows {
         if let Shape::Ref(id) = row.schema.shape {

@@ -6,7 +6,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use apimachinery::{
     Value,
     codec::json,
-    compatibility::BINARY,
+    compatibility::OLDEST_EXACT,
     request::{Query, RequestInfo, Verb, Verbs, resolve},
 };
 use arc_swap::ArcSwap;
@@ -75,7 +75,8 @@ async fn of_openapi(rows: &[Resource]) -> Facts {
         })
     });
     let table = ResourceTable::new(entries);
-    let served = OpenApi::new(vec![Arc::new(ArcSwap::from_pointee(table.clone()))], Arc::new(|_| None), Minor(BINARY));
+    let served =
+        OpenApi::new(vec![Arc::new(ArcSwap::from_pointee(table.clone()))], Arc::new(|_| None), Minor(OLDEST_EXACT));
     let mut facts = Facts::new();
     let documents: BTreeSet<String> = rows
         .iter()

@@ -10,25 +10,25 @@ use server_local::ServerLocal;
 
 /// The minor version that a server has unless it is told another.
 pub const DEFAULT: u32 = 36;
-/// The oldest release whose server this one can act as. Earlier versions are emulated as that server does it.
-pub const BINARY: u32 = 36;
+/// The oldest release whose server this one imitates exactly. Earlier versions are emulated as that server does it.
+pub const OLDEST_EXACT: u32 = 36;
 /// The newest release whose server this one can act as.
-pub const NEWEST: u32 = 37;
+pub const NEWEST: u32 = 38;
 
-/// The patch release that the server follows, for each release from [`BINARY`] on. The packaging reads this line.
-const PATCHES: [&str; (NEWEST - BINARY + 1) as usize] = ["v1.36.2", "v1.37.3"];
+/// The patch release that the server follows, for each release from [`OLDEST_EXACT`] on. The packaging reads this line.
+const PATCHES: [&str; (NEWEST - OLDEST_EXACT + 1) as usize] = ["v1.36.2", "v1.37.3", "v1.38.0"];
 
 /// Returns the version that the server reports as a release, such as `v1.36.2`.
 ///
 /// # Panics
-/// The release is not between [`BINARY`] and [`NEWEST`].
+/// The release is not between [`OLDEST_EXACT`] and [`NEWEST`].
 pub const fn version_of(release: u32) -> &'static str {
-    PATCHES[(release - BINARY) as usize]
+    PATCHES[(release - OLDEST_EXACT) as usize]
 }
 
 static RELEASE: ServerLocal<AtomicU32> = ServerLocal::new(|| AtomicU32::new(DEFAULT));
 
-/// Sets the release that the server acts as, from [`BINARY`] to [`NEWEST`].
+/// Sets the release that the server acts as, from [`OLDEST_EXACT`] to [`NEWEST`].
 pub fn set_release(minor: u32) {
     RELEASE.get().store(minor, Relaxed);
 }

@@ -1,6 +1,6 @@
 //! Descriptions of the built-in types for `kubectl explain`, collected at build time.
 
-use apimachinery::compatibility::{BINARY, release};
+use apimachinery::compatibility::{OLDEST_EXACT, release};
 
 /// Records of the form `release:definition US member US text RS`, sorted bytewise.
 static DOCS: &str = include_str!(concat!(env!("OUT_DIR"), "/docs.txt"));
@@ -38,7 +38,7 @@ fn stable(definition: &str) -> Option<String> {
 
 /// Returns the text of the server's release. A release has records only for what it changed.
 fn find(definition: &str, member: &str) -> Option<&'static str> {
-    (BINARY..=release()).rev().find_map(|release| record(&format!("{release}:{definition}"), member))
+    (OLDEST_EXACT..=release()).rev().find_map(|release| record(&format!("{release}:{definition}"), member))
 }
 
 /// Binary searches the text. Each probe backs up to the start of its record.

@@ -11,7 +11,7 @@ use std::{
     sync::{Arc, LazyLock},
 };
 
-use apimachinery::compatibility::{BINARY, DEFAULT};
+use apimachinery::compatibility::{DEFAULT, OLDEST_EXACT};
 pub use feature::Feature;
 pub use gates::FeatureGate;
 pub use state::{GateError, GateState, help_lines};
@@ -38,9 +38,10 @@ impl Features {
     /// Returns the oldest release whose server has all these features.
     pub fn release(&self) -> u32 {
         let gates = gates::GATES.iter().map(|gate| (gate.name, gate.phases[0].0));
-        let later =
-            gates.chain(apimachinery::compatibility::CHANGES.iter().copied()).filter(|(_, since)| *since > BINARY);
-        later.filter(|(name, _)| self.contains(name)).map(|(_, since)| since).max().unwrap_or(BINARY)
+        let later = gates
+            .chain(apimachinery::compatibility::CHANGES.iter().copied())
+            .filter(|(_, since)| *since > OLDEST_EXACT);
+        later.filter(|(name, _)| self.contains(name)).map(|(_, since)| since).max().unwrap_or(OLDEST_EXACT)
     }
 
     /// Returns whether a gate is enabled, or a named change applies.
@@ -87,7 +88,7 @@ mod tests {
     fn constants_agree_with_names() {
         let gates = FeatureGate::ALL.iter().map(|gate| (Feature::Gate(*gate), format!("{gate:?}")));
         let changes = Change::ALL.iter().map(|change| (Feature::Change(*change), format!("{change:?}")));
-        let states = [OLDEST, BINARY, apimachinery::compatibility::NEWEST]
+        let states = [OLDEST, OLDEST_EXACT, apimachinery::compatibility::NEWEST]
             .map(|minor| GateState::unset(Versions::emulating(minor)));
         let sets = states.each_ref().map(GateState::features);
         for (feature, name) in gates.chain(changes) {

@@ -2,7 +2,7 @@
 
 use std::{collections::HashMap, sync::Arc};
 
-use apimachinery::{Str, Value, codec::json, compatibility::BINARY, meta::GroupVersion, object, schema::builtin};
+use apimachinery::{Str, Value, codec::json, compatibility::OLDEST_EXACT, meta::GroupVersion, object, schema::builtin};
 use registry::features::Minor;
 
 use super::{Encoding, Local, Merged, RemoteSpec};
@@ -40,7 +40,7 @@ fn names(object: &Value) -> Vec<&str> {
 /// Returns the added paths, definitions and parameters, and the built-in definitions they need.
 fn merge(specs: &[RemoteSpec], custom: &str) -> ([Value; 3], Vec<String>) {
     let others = HashMap::from([("#/parameters/pretty".into(), object! { "name" => "pretty", "in" => "header" })]);
-    let local = || Local { described: Minor(BINARY).into(), others: &others, customs: [custom.into()].into() };
+    let local = || Local { described: Minor(OLDEST_EXACT).into(), others: &others, customs: [custom.into()].into() };
     let merged = Merged::new(specs, "").expect("documents");
     let added = merged.added(Encoding::Json, local);
     let section = |pieces: &Vec<_>| json::decode(&[b"{", &text(pieces)[1..], b"}"].concat()).expect("JSON");

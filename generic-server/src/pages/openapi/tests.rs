@@ -5,7 +5,7 @@ use std::sync::Arc;
 use apimachinery::{
     Str, Value, array,
     codec::json,
-    compatibility::BINARY,
+    compatibility::OLDEST_EXACT,
     meta::{GroupVersion, GroupVersionKind},
     object,
     request::Verbs,
@@ -105,7 +105,7 @@ impl Server {
         let openapi = OpenApi::new(
             vec![table.clone()],
             Arc::new(move |_| Some(Bytes::from(json::encode(&published.load())))),
-            Minor(BINARY),
+            Minor(OLDEST_EXACT),
         );
         Server { table, schema, openapi }
     }

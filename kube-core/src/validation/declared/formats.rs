@@ -1,6 +1,9 @@
 //! The formats that declared rules name, and upstream's custom rules for single fields.
 
-use apimachinery::meta::{field_error::FieldError, go_text::to_lower, names};
+use apimachinery::{
+    compatibility::Change,
+    meta::{field_error::FieldError, go_text::to_lower, names},
+};
 
 use crate::validation::{Errors, Field};
 
@@ -26,8 +29,11 @@ pub(super) fn named(name: &str) -> Option<Format> {
         "k8s-resource-pool-name" => pool,
         "k8s-short-name" => |text, errors| text.check(|it| in_bytes(names::dns1123_label(it)), errors),
         "k8s-uuid" => uuid,
+        "Condition.lastTransitionTime" => transition_time,
         "EvictionRequestSpec.requester" | "EvictionResponder.name" => unreserved_domain,
         "EvictionResponder.priority" => unreserved_priority,
+        "SecurityProfileOCI.ref" => pinned_reference,
+        "SecurityProfileOCIBase.localhostProfile" => descending_path,
         _ => return None,
     };
     Some(format)
@@ -66,8 +72,15 @@ fn prefixed_label_key(key: &Field<'_>, errors: &mut Errors) {
     }
 }
 
-/// Validates a device attribute's name: a domain and an identifier. As upstream, more than one slash passes.
+/// Validates a device attribute's name: a domain and an identifier.
 fn attribute(name: &Field<'_>, errors: &mut Errors) {
+    if name.text().matches('/').nth(1).is_some() {
+        if errors.enabled(Change::SingleSlashDeviceNames) {
+            name.invalid("must not contain more than one slash", errors);
+        }
+        return;
+    }
+
     let mut part = |text: &str, most: usize, rule: fn(&str) -> Vec<String>, label: &str| {
         if text.len() > most {
             errors.push(FieldError::too_long(name, most));
@@ -76,7 +89,6 @@ fn attribute(name: &Field<'_>, errors: &mut Errors) {
     };
     let empty = |_: &str| vec!["must not be empty".to_owned()];
     match name.text().split_once('/') {
-        Some((_, id)) if id.contains('/') => {}
         Some((domain, id)) => {
             match domain {
                 "" => part(domain, MAX_DOMAIN, empty, "prefix "),
@@ -114,6 +126,36 @@ fn uuid(id: &Field<'_>, errors: &mut Errors) {
     let is_grouped = id.text().split('-').map(str::len).eq([8, 4, 4, 4, 12]);
     if !is_grouped || !id.text().bytes().all(|c| matches!(c, b'-' | b'0'..=b'9' | b'a'..=b'f')) {
         id.invalid("must be a lowercase UUID in 8-4-4-4-12 format", errors);
+    }
+}
+
+fn transition_time(time: &Field<'_>, errors: &mut Errors) {
+    if !time.is_set() {
+        time.required("", errors);
+    }
+}
+
+/// Validates that an image reference has a digest and no tag.
+///
+/// Differs: its syntax is not checked. That changes no verdict while the gate `SecurityProfileOCI` cannot be enabled.
+fn pinned_reference(reference: &Field<'_>, errors: &mut Errors) {
+    let (name, digest) = reference.text().split_once('@').unwrap_or((reference.text(), ""));
+    if name.rsplit('/').next().is_some_and(|last| last.contains(':')) {
+        reference.invalid("must not contain a tag", errors);
+    } else if digest.is_empty() {
+        reference.invalid("must be pinned by digest (<registry>/<repository>@<algorithm>:<digest>)", errors);
+    }
+}
+
+fn descending_path(path: &Field<'_>, errors: &mut Errors) {
+    if path.is_empty() {
+        path.required("must not be empty", errors);
+    }
+    if path.text().starts_with('/') {
+        path.invalid("must be a relative path", errors);
+    }
+    if path.text().split('/').any(|part| part == "..") {
+        path.invalid("must not contain '..'", errors);
     }
 }
 

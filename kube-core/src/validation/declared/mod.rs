@@ -7,11 +7,14 @@ mod formats;
 mod table;
 mod walk;
 
+use std::collections::HashMap;
+
 use apimachinery::{
     Value,
     meta::{FieldErrorKind, field_error::FieldError},
 };
 pub(crate) use formats::unreserved_priority;
+use registry::features::Features;
 
 use self::{
     table::{Member, Table},
@@ -21,6 +24,8 @@ use super::{Errors, Field};
 
 const IMMUTABLE: &str = "field is immutable";
 const NO_MODIFY: &str = "field cannot be modified once set";
+/// The twin of a condition's minimum, which spells its bound out.
+const NOT_NEGATIVE: &str = "must be greater than or equal to zero";
 
 /// The declared rules of a kind.
 pub(crate) struct Declared {
@@ -49,22 +54,43 @@ impl Declared {
         let mut walk = Walk { table: self.table, is_update: old.is_some(), errors: errors.afresh(), beta: Vec::new() };
         walk.object(self.members, &Field::root(new), old);
         let found = walk.errors.into_vec();
-        let beta: Vec<&FieldError> = walk.beta.iter().filter_map(|i| found.get(*i)).collect();
-        errors.retain(0, |written| !beta.iter().any(|declared| replaces(declared, written)));
+
+        // Both lists can be long, so twins are looked up by their path.
+        let mut beta = HashMap::<&str, Vec<&FieldError>>::new();
+        for declared in walk.beta.iter().filter_map(|i| found.get(*i)) {
+            beta.entry(&declared.field).or_default().push(declared);
+        }
+        errors.retain(0, |written| {
+            let at_path = beta.get(written.field.as_str()).map(Vec::as_slice).unwrap_or_default();
+            !at_path.iter().any(|declared| replaces(declared, written))
+        });
         found
+    }
+
+    /// Removes those of the registry's errors that the rules of the object's metadata replace.
+    pub(crate) fn supersede_in_metadata(
+        &self,
+        features: &Features,
+        new: &Value,
+        old: Option<&Value>,
+        written: &mut Vec<FieldError>,
+    ) {
+        let Some(metadata) = self.members.iter().find(|member| member.name == "metadata") else { return };
+        let mut errors = Errors::with(features);
+        errors.extend(std::mem::take(written));
+        Declared { table: self.table, members: std::slice::from_ref(metadata) }.supersede(new, old, &mut errors);
+        *written = errors.into_vec();
     }
 }
 
-/// Returns whether two errors come from twin rules. A field can be invalid for several reasons at once.
+/// Returns whether two errors at one path come from twin rules. A field can be invalid for several reasons at once.
 fn replaces(declared: &FieldError, written: &FieldError) -> bool {
     let has_same_reason = || match declared.detail.as_str() {
-        IMMUTABLE | NO_MODIFY => written.detail == IMMUTABLE,
-        bound if bound.starts_with("must be greater") => written.detail == bound,
+        IMMUTABLE | NO_MODIFY => written.detail == IMMUTABLE || written.detail == NO_MODIFY,
+        bound if bound.starts_with("must be greater") => written.detail == bound || written.detail == NOT_NEGATIVE,
         _ => written.detail != IMMUTABLE,
     };
-    declared.kind == written.kind
-        && declared.field == written.field
-        && (declared.kind != FieldErrorKind::Invalid || has_same_reason())
+    declared.kind == written.kind && (declared.kind != FieldErrorKind::Invalid || has_same_reason())
 }
 
 #[cfg(test)]
@@ -72,7 +98,6 @@ mod tests {
     use std::sync::LazyLock;
 
     use apimachinery::codec::json;
-    use registry::features::Features;
 
     use super::*;
 
@@ -85,7 +110,12 @@ Whole
   items []Item maxItems=2 key=name unique
   fixed * immutable minimum=2 maximum=4
   gated * -EnvFiles:forbidden +EnvFiles:enum=x
-  twin * beta:minimum=1",
+  twin * beta:minimum=1
+  amounts {} items:minimumQuantity=0 maxProperties=2
+  part *Part
+Part
+  . = dependentRequired=a,b dependentForbidden=all,a unionDiscriminator=type,x,X
+  all * neq=false",
         )
     });
 
@@ -109,6 +139,31 @@ Whole
         let [twin, other] = written.clone().map(|error| error.to_string());
         check_after(&written, &["DeclarativeValidationBeta"], r#"{"twin":0}"#, None, &[&other, &twin]);
         check_after(&written, &[], r#"{"twin":0}"#, None, &[&twin, &other]);
+    }
+
+    #[test]
+    fn members_of_a_struct_depend_on_each_other() {
+        for (part, error) in [
+            (r#"{"a":1}"#, "part.b: Required value: must be set when a is set"),
+            (r#"{"all":true,"a":1,"b":1}"#, "part.a: Forbidden: may not be set when all is set"),
+            (r#"{"all":false}"#, "part.all: Invalid value: false: must not be equal to false"),
+            (r#"{"type":"X"}"#, r#"part.x: Invalid value: "": must be specified when `type` is "X""#),
+            (r#"{"type":"Y","x":{}}"#, r#"part.x: Invalid value: "": may only be specified when `type` is "X""#),
+        ] {
+            let object = format!(r#"{{"part":{part}}}"#);
+            check(&[], &object, None, &[error]);
+            check(&[], &object, Some(&object), &[]);
+        }
+        check(&[], r#"{"part":{"a":1,"b":1,"type":"X","x":{}}}"#, None, &[]);
+    }
+
+    #[test]
+    fn a_map_has_limits_for_its_size_and_its_new_values() {
+        let negative = r#"amounts[a]: Invalid value: "-1m": must be greater than or equal to 0"#;
+        check(&[], r#"{"amounts":{"a":"-1m","b":"0"}}"#, None, &[negative]);
+        check(&[], r#"{"amounts":{"a":"-1m","b":"0"}}"#, Some(r#"{"amounts":{"a":"-1m"}}"#), &[]);
+        let many = r#"{"amounts":{"a":"-1","b":"1","c":"1"}}"#;
+        check(&[], many, None, &["amounts: Too many: 3: must have at most 2 items"]);
     }
 
     #[test]

@@ -6,12 +6,16 @@
 
 use std::{collections::HashMap, sync::OnceLock};
 
+use apimachinery::meta::Quantity;
 use registry::features::FeatureGate;
 
 use super::formats::{self, Format};
 
-static RELEASES: [(u32, &str, OnceLock<Table>); 2] =
-    [(36, include_str!("1.36.txt"), OnceLock::new()), (37, include_str!("1.37.txt"), OnceLock::new())];
+static RELEASES: [(u32, &str, OnceLock<Table>); 3] = [
+    (36, include_str!("1.36.txt"), OnceLock::new()),
+    (37, include_str!("1.37.txt"), OnceLock::new()),
+    (38, include_str!("1.38.txt"), OnceLock::new()),
+];
 
 const VALID: &str = "a test reads every table";
 
@@ -73,6 +77,8 @@ pub(super) enum Check {
     MaxLength(usize),
     Minimum(i64),
     Maximum(i64),
+    MinimumQuantity(Quantity),
+    NotEqual(bool),
     Monotonic,
     Format(Format),
     Enum(Vec<&'static str>),
@@ -81,6 +87,17 @@ pub(super) enum Check {
     Exclusive(Vec<&'static str>),
     /// Exactly one of these members is set.
     Union(Vec<&'static str>),
+    /// Each member is set exactly when `discriminator` has the value that follows the member's name.
+    DiscriminatedUnion {
+        discriminator: &'static str,
+        members: Vec<[&'static str; 2]>,
+    },
+    /// While `trigger` is set, `dependent` is required or else forbidden.
+    Dependent {
+        trigger: &'static str,
+        dependent: &'static str,
+        is_required: bool,
+    },
     /// `member` is allowed only while `discriminator` is `mode`.
     Mode {
         discriminator: &'static str,
@@ -156,17 +173,25 @@ fn check(word: &'static str) -> Option<Check> {
         ("update", ["NoModify"]) => Check::NoModify,
         ("update", ["NoAddItem"]) => Check::NoAddItem,
         ("update", ["NoRemoveItem"]) => Check::NoRemoveItem,
-        ("maxItems", _) => Check::MaxItems(value.parse().ok()?),
+        ("maxItems" | "maxProperties", _) => Check::MaxItems(value.parse().ok()?),
         ("maxBytes", _) => Check::MaxBytes(value.parse().ok()?),
         ("maxLength", _) => Check::MaxLength(value.parse().ok()?),
         ("minimum", _) => Check::Minimum(value.parse().ok()?),
         ("maximum", _) => Check::Maximum(value.parse().ok()?),
+        ("minimumQuantity", _) => Check::MinimumQuantity(Quantity::parse(value).ok()?),
+        ("neq", _) => Check::NotEqual(value.parse().ok()?),
         ("monotonic", _) => Check::Monotonic,
         ("format", _) => Check::Format(formats::named(value)?),
         ("enum", _) => Check::Enum(values),
         ("unique", _) => Check::Unique,
         ("exclusive", _) => Check::Exclusive(values),
         ("union", _) => Check::Union(values),
+        ("unionDiscriminator", &[discriminator, ref members @ ..]) => {
+            Check::DiscriminatedUnion { discriminator, members: members.as_chunks::<2>().0.to_vec() }
+        }
+        ("dependentRequired" | "dependentForbidden", &[trigger, dependent]) => {
+            Check::Dependent { trigger, dependent, is_required: name == "dependentRequired" }
+        }
         ("mode", &[discriminator, mode, member, need]) => {
             Check::Mode { discriminator, mode, member, is_required: need == "required" }
         }

@@ -118,6 +118,11 @@ fn presence(check: &Check, member: &Member, field: &Field<'_>, old: Option<&Valu
 /// Runs a rule for what a member holds.
 fn content(rule: &Rule, member: &Member, field: &Field<'_>, old: &Value, errors: &mut Errors) {
     match (rule.target, &rule.check) {
+        (Target::Items, check) if member.shape == Shape::Map => field.each_key(|key, item| {
+            if !old.get(key).is_some_and(|old| item.value().semantic_eq(old)) {
+                scalar(check, &item, errors);
+            }
+        }),
         (Target::Items, check) => {
             let known = by_key(member, old);
             field.each_item(|item, value| {
@@ -176,6 +181,13 @@ fn scalar(check: &Check, field: &Field<'_>, errors: &mut Errors) {
         Check::Maximum(most) if number > *most => {
             field.invalid_as(number, format!("must be less than or equal to {most}"), errors);
         }
+        Check::MinimumQuantity(least) if field.quantity() < *least => {
+            let detail = format!("must be greater than or equal to {}", least.text());
+            field.invalid_as(field.quantity_text().as_str(), detail, errors);
+        }
+        Check::NotEqual(refused) if field.is_true() == *refused => {
+            field.invalid(format!("must not be equal to {refused}"), errors);
+        }
         Check::Format(format) => format(field, errors),
         Check::Enum(values) => field.one_of(values, errors),
         _ => {}
@@ -186,10 +198,8 @@ fn scalar(check: &Check, field: &Field<'_>, errors: &mut Errors) {
 fn whole(check: &Check, object: &Field<'_>, old: Option<&Value>, errors: &mut Errors) {
     match check {
         Check::Union(members) => {
-            let set_in = |object: &Value| -> Vec<&str> {
-                let is_set = |value: &Value| value.as_array().map_or(!value.is_null(), |items| !items.is_empty());
-                members.iter().copied().filter(|name| is_set(get(object, name))).collect()
-            };
+            let set_in =
+                |object: &Value| -> Vec<&str> { members.iter().copied().filter(|name| has(object, name)).collect() };
             let set = set_in(object.value());
             if set.len() == 1 || old.is_some_and(|old| set_in(old) == set) {
                 return;
@@ -205,6 +215,21 @@ fn whole(check: &Check, object: &Field<'_>, old: Option<&Value>, errors: &mut Er
                 );
             }
         }
+        Check::DiscriminatedUnion { discriminator, members } => {
+            discriminated_union(discriminator, members, object, old, errors);
+        }
+        Check::Dependent { trigger, dependent, is_required } => {
+            let state = |object: &Value| [has(object, trigger), has(object, dependent)];
+            let now = state(object.value());
+            if now != [true, !*is_required] || old.is_some_and(|old| state(old) == now) {
+                return;
+            }
+            if *is_required {
+                object.at(dependent).required(format!("must be set when {trigger} is set"), errors);
+            } else {
+                object.at(dependent).forbidden(format!("may not be set when {trigger} is set"), errors);
+            }
+        }
         Check::Mode { discriminator, mode, member, is_required } => {
             let is_kept =
                 |name: &str| old.is_some_and(|old| is_same(Shape::Pointer, object.at(name).value(), get(old, name)));
@@ -218,6 +243,39 @@ fn whole(check: &Check, object: &Field<'_>, old: Option<&Value>, errors: &mut Er
         }
         _ => {}
     }
+}
+
+/// Checks that a union has the member that its discriminator selects, and no other.
+fn discriminated_union(
+    discriminator: &str,
+    members: &[[&str; 2]],
+    object: &Field<'_>,
+    old: Option<&Value>,
+    errors: &mut Errors,
+) {
+    let new = object.value();
+    let is_unchanged = |old: &Value| {
+        get(old, discriminator).semantic_eq(get(new, discriminator))
+            && members.iter().all(|[name, _]| has(old, name) == has(new, name))
+    };
+    if old.is_some_and(is_unchanged) {
+        return;
+    }
+
+    for [name, value] in members {
+        let is_selected = get(new, discriminator).as_str() == Some(*value);
+        if has(new, name) != is_selected {
+            let demand = if is_selected { "must" } else { "may only" };
+            let detail = format!(r#"{demand} be specified when `{discriminator}` is "{value}""#);
+            object.at(name).invalid_as("", detail, errors);
+        }
+    }
+}
+
+/// Returns whether a struct has a member that is a pointer, or a list with items.
+fn has(object: &Value, member: &str) -> bool {
+    let value = get(object, member);
+    value.as_array().map_or(!value.is_null(), |items| !items.is_empty())
 }
 
 fn get<'a>(object: &'a Value, member: &str) -> &'a Value {

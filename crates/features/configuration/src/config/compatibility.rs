@@ -88,7 +88,7 @@ mod tests {
         check(&["foo=1.35"], Err("component not registered: foo"));
         check(&["x"], Err("could not parse \"x\" as version"));
         check(&["1"], Err("illegal version string \"1\""));
-        check(&["2.0"], Err("emulation version 2.0 is not between [1.33, 1.37.0]"));
+        check(&["2.0"], Err("emulation version 2.0 is not between [1.33, 1.38.0]"));
         check(&["1.35", "kube=1.34"], Err("duplicate version flag, kube=1.35 and kube=1.34"));
     }
 }

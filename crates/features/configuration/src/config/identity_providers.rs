@@ -182,13 +182,13 @@ fn of_flags(flags: &Parsed, findings: &mut Findings) -> IdentityProviders {
 mod tests {
     use std::ffi::OsString;
 
-    use apimachinery::compatibility::BINARY;
+    use apimachinery::compatibility::OLDEST_EXACT;
     use registry::features::Versions;
 
     use super::*;
 
     fn configure(arguments: &[&str]) -> (IdentityProviders, Vec<String>) {
-        configure_with(arguments, BINARY, &[])
+        configure_with(arguments, OLDEST_EXACT, &[])
     }
 
     fn configure_with(arguments: &[&str], minor: u32, gates: &[(&str, bool)]) -> (IdentityProviders, Vec<String>) {
@@ -267,7 +267,7 @@ mod tests {
             );
             std::fs::write(&path, text).expect("written");
             let gate = ("StructuredAuthenticationConfigurationEgressSelector", on);
-            let found = configure_with(&[&flag], BINARY, &[gate]).1.concat();
+            let found = configure_with(&[&flag], OLDEST_EXACT, &[gate]).1.concat();
             let why = found.split_once("invalid authentication configuration: ").map_or("", |(_, why)| why);
             assert_eq!(why, expect, "{network} {on} {found}");
         };

@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 use admission::RestMapper;
 use apimachinery::{
     Str,
-    compatibility::{BINARY, NEWEST, release},
+    compatibility::{NEWEST, OLDEST_EXACT, release},
     config::nearest,
     go_text::quote,
     meta::{GroupVersionKind, GvkRef, Status},
@@ -26,7 +26,8 @@ use crate::outcome::{Finding, Rule, Severity};
 const REMOVED: &str = include_str!("removed.tsv");
 
 /// The rows of the built-in groups in all releases, served or not.
-static ROWS: LazyLock<Vec<Resource>> = LazyLock::new(|| (BINARY..=NEWEST).flat_map(kube_core::resources_of).collect());
+static ROWS: LazyLock<Vec<Resource>> =
+    LazyLock::new(|| (OLDEST_EXACT..=NEWEST).flat_map(kube_core::resources_of).collect());
 
 /// Returns the rows of the cluster's release.
 fn current_rows() -> impl Iterator<Item = &'static Resource> {

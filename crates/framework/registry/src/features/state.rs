@@ -133,7 +133,7 @@ impl GateState {
         let spec = gate.at(self.versions.emulated);
         if !gate.is_in(self.versions.binary()) {
             let merged = MERGED.iter().find(|(merged, _)| merged.name() == gate.name);
-            return merged.map_or(spec.is_some_and(|spec| spec.default), |(_, into)| self.enabled(*into));
+            return spec.is_some_and(|spec| merged.map_or(spec.default, |(_, into)| self.enabled(*into)));
         }
         if self.is_unimplemented(gate.name) {
             return self.set.get(gate.name) == Some(&true);

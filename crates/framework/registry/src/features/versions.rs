@@ -2,10 +2,10 @@
 
 use std::fmt;
 
-use apimachinery::compatibility::{BINARY, DEFAULT, NEWEST};
+use apimachinery::compatibility::{DEFAULT, NEWEST, OLDEST_EXACT};
 
 /// The oldest minor version that this server can emulate or stay compatible with.
-pub const OLDEST: u32 = BINARY - 3;
+pub const OLDEST: u32 = OLDEST_EXACT - 3;
 
 /// A Kubernetes minor version, displayed as `1.36`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,7 +35,7 @@ impl Versions {
 
     /// Returns the release whose server this one acts as.
     pub fn binary(&self) -> u32 {
-        self.emulated.clamp(BINARY, NEWEST)
+        self.emulated.clamp(OLDEST_EXACT, NEWEST)
     }
 
     /// Returns whether the server emulates a version other than that release.
@@ -81,12 +81,13 @@ mod tests {
         check(34, Some(35), &["minCompatibilityVersion version 1.35 is not between [1.33, 1.34]"]);
         check(36, Some(32), &["minCompatibilityVersion version 1.32 is not between [1.33, 1.36]"]);
         check(37, None, &[]);
-        check(38, None, &["emulation version 1.38 is not between [1.33, 1.37.0]"]);
+        check(38, None, &[]);
+        check(39, None, &["emulation version 1.39 is not between [1.33, 1.38.0]"]);
         check(
             32,
             None,
             &[
-                "emulation version 1.32 is not between [1.33, 1.37.0]",
+                "emulation version 1.32 is not between [1.33, 1.38.0]",
                 "minCompatibilityVersion version 1.33 is not between [1.33, 1.32]",
             ],
         );

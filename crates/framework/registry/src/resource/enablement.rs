@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use apimachinery::{
-    compatibility::BINARY,
+    compatibility::OLDEST_EXACT,
     go_text::quote,
     meta::{GroupVersion, GroupVersionResource, GvrRef},
 };
@@ -133,7 +133,7 @@ impl Enablement {
     pub fn serves(&self, row: &Resource) -> bool {
         let emulated = self.emulated.as_ref().and_then(|emulated| emulated.serves(row));
         let allows = || self.allows(row.gvr());
-        emulated.unwrap_or_else(|| allows() && !row.availability.is_gone(BINARY))
+        emulated.unwrap_or_else(|| allows() && !row.availability.is_gone(OLDEST_EXACT))
     }
 
     /// Returns whether a version must be enabled explicitly, as alpha and beta ones must.

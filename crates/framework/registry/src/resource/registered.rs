@@ -1,6 +1,6 @@
 //! The group versions registered in Kubernetes.
 
-/// Every group version registered in the core API server of [`apimachinery::compatibility::BINARY`], served or not.
+/// Every group version registered in the core API server of [`apimachinery::compatibility::OLDEST_EXACT`], served or not.
 pub(crate) const REGISTERED: &[(&str, &[&str])] = &[
     ("", &["v1"]),
     ("admissionregistration.k8s.io", &["v1", "v1alpha1", "v1beta1"]),
@@ -31,6 +31,7 @@ const ADDED: &[(u32, (&str, &str))] = &[
     (37, ("lifecycle.k8s.io", "v1alpha1")),
     (37, ("scheduling.k8s.io", "v1alpha3")),
     (37, ("storagemigration.k8s.io", "v1")),
+    (38, ("authorization.k8s.io", "v1alpha1")),
 ];
 
 /// The group versions that later releases removed.

@@ -30,6 +30,11 @@ pub fn widened(of: &Schema) -> &Schema {
 
 /// Returns a value without its foreign fields, or `None` if it has none.
 pub fn without(of: &Schema, value: &Value) -> Option<Value> {
+    without_in(of, of, value)
+}
+
+/// `all` is what the same place holds in all releases together. It is another type if a later release replaced `of`.
+fn without_in(of: &Schema, all: &Schema, value: &Value) -> Option<Value> {
     release_of(of)?;
     if is_normalized(of.resolve(), value) {
         return None;
@@ -37,16 +42,17 @@ pub fn without(of: &Schema, value: &Value) -> Option<Value> {
     let mut rest = None;
     if let Shape::List(items) = &of.shape {
         for (index, item) in value.as_array()?.iter().enumerate() {
-            if let Some(item) = without(items, item) {
+            if let Some(item) = without_in(items, item_type(all).unwrap_or(items), item) {
                 rest.get_or_insert_with(|| value.clone()).as_array_mut()?[index] = item;
             }
         }
         return rest;
     }
     for (name, member) in value.as_object()? {
-        match member_type(of, name).map(|of| without(of, member)) {
+        let wide = member_type(widened(all), name);
+        match member_type(of, name).map(|of| without_in(of, wide.unwrap_or(of), member)) {
             Some(Some(member)) => rest.get_or_insert_with(|| value.clone()).make_object().insert(name.clone(), member),
-            None if is_field(widened(of), name) => rest.get_or_insert_with(|| value.clone()).make_object().remove(name),
+            None if wide.is_some() => rest.get_or_insert_with(|| value.clone()).make_object().remove(name),
             _ => None,
         };
     }
@@ -55,26 +61,34 @@ pub fn without(of: &Schema, value: &Value) -> Option<Value> {
 
 /// Copies the foreign fields of `old` to `new`, wherever `new` still has the object that held them.
 pub fn carry_over(of: &Schema, new: &mut Value, old: &Value) {
+    carry_over_in(of, of, new, old);
+}
+
+/// `all` is as in [`without_in`].
+fn carry_over_in(of: &Schema, all: &Schema, new: &mut Value, old: &Value) {
     if release_of(of).is_none() {
         return;
     }
     if let Shape::List(items) = &of.shape {
+        let wide = item_type(all).unwrap_or(items);
         let mut earlier = HashMap::<_, VecDeque<_>>::new();
         for item in old.as_array().unwrap_or_default() {
-            earlier.entry(identity(of, without(items, item).as_ref().unwrap_or(item))).or_default().push_back(item);
+            let visible = without_in(items, wide, item);
+            earlier.entry(identity(of, visible.as_ref().unwrap_or(item))).or_default().push_back(item);
         }
         for item in new.as_array_mut().into_iter().flatten() {
             if let Some(old) = earlier.get_mut(&identity(of, item)).and_then(VecDeque::pop_front) {
-                carry_over(items, item, old);
+                carry_over_in(items, wide, item, old);
             }
         }
         return;
     }
     let (Some(new), Some(old)) = (new.as_object_mut(), old.as_object()) else { return };
     for (name, old) in old {
+        let wide = member_type(widened(all), name);
         match member_type(of, name) {
-            Some(of) => new.get_mut(name).into_iter().for_each(|new| carry_over(of, new, old)),
-            None if is_field(widened(of), name) => drop(new.insert(name.clone(), old.clone())),
+            Some(of) => new.get_mut(name).into_iter().for_each(|new| carry_over_in(of, wide.unwrap_or(of), new, old)),
+            None if wide.is_some() => drop(new.insert(name.clone(), old.clone())),
             None => {}
         }
     }
@@ -87,8 +101,11 @@ fn member_type<'a>(of: &'a Schema, name: &str) -> Option<&'a Schema> {
     }
 }
 
-fn is_field(of: &Schema, name: &str) -> bool {
-    of.as_object().is_some_and(|object| object.field(name).is_some())
+fn item_type(of: &Schema) -> Option<&Schema> {
+    match &of.shape {
+        Shape::List(items) => Some(items),
+        _ => None,
+    }
 }
 
 /// Returns what tells an item from the others in its list: its keys, its name or path, or else all of it.
@@ -116,5 +133,20 @@ mod tests {
         carry_over(&spec(36), &mut new, &old);
         let kept = r#"{"name":"b","emptyDir":{"medium":"M","mode":2}},{"name":"c","emptyDir":{}},{"name":"a"}"#;
         assert_eq!(new, volumes(kept));
+    }
+
+    #[test]
+    fn the_fields_of_a_later_type_are_foreign() {
+        let id = by_name("resource.v1.DeviceCounterConsumption").expect("a type");
+        let of = Schema::of(Shape::Ref(in_release(id, 37)));
+        let counters = |more: &str| {
+            let text = format!(r#"{{"counterSet":"s","counters":{{"c":{{"value":"1"{more}}}}}}}"#);
+            json::decode(text.as_bytes()).expect("JSON")
+        };
+        let old = counters(r#","valueFrom":{"capacityName":"n"}"#);
+        let mut new = counters("");
+        assert_eq!(without(&of, &old).as_ref(), Some(&new));
+        carry_over(&of, &mut new, &old);
+        assert_eq!(new, old);
     }
 }

@@ -21,7 +21,7 @@ pub use scheme::Scheme;
 use super::{ProtoField, Schema, TypeId};
 use crate::{
     Str,
-    compatibility::{self, BINARY, NEWEST},
+    compatibility::{self, NEWEST, OLDEST_EXACT},
     meta::GvkRef,
 };
 
@@ -87,7 +87,7 @@ impl Table {
                 kinds.push(BuiltinKind { group: next(), version: next(), kind: next(), id });
             }
             if json.ends_with(r#""varies":true}"#) {
-                variants.extend((BINARY..=NEWEST).map(|release| (id, release)));
+                variants.extend((OLDEST_EXACT..=NEWEST).map(|release| (id, release)));
             }
             definitions.push(Row { name, json });
         }
@@ -216,7 +216,7 @@ pub(crate) fn id_count() -> usize {
 
 /// Returns a definition as one release has it. Most are the same in all.
 pub fn in_release(id: TypeId, release: u32) -> TypeId {
-    let found = TABLE.variants.binary_search(&(in_all_releases(id), release.clamp(BINARY, NEWEST)));
+    let found = TABLE.variants.binary_search(&(in_all_releases(id), release.clamp(OLDEST_EXACT, NEWEST)));
     found.map_or(id, |index| TypeId((TABLE.definitions.len() + index) as u16))
 }
 

@@ -80,11 +80,13 @@ pub(super) fn releases(json: &str) -> std::ops::Range<u32> {
 }
 
 /// Returns a field's facts in a release, if it has the field. For all releases together, a field that only some of them
-/// have is optional, so that it appears only where it was stored.
+/// have is optional, so that it appears only where it was stored, and a field whose type was replaced has the newest.
 fn as_of(facts: &Value, release: Option<u32>) -> Option<Value> {
     let [since, until] = ["since", "until"].map(|key| facts.get(key).and_then(Value::as_i64));
     let Some(release) = release.map(i64::from) else {
-        let mut facts = facts.clone();
+        let changes = items(facts, &["changed"]).iter().filter_map(Value::as_array);
+        let retyped = changes.map(|change| &change[1]).rfind(|changed| changed.get("proto") != facts.get("proto"));
+        let mut facts = retyped.unwrap_or(facts).clone();
         if since.or(until).is_some() && flag(&facts, &["keep"]) {
             let pointer = !is_collection(&facts);
             facts.set(&["pointer"], pointer);
@@ -93,10 +95,14 @@ fn as_of(facts: &Value, release: Option<u32>) -> Option<Value> {
         }
         return Some(facts);
     };
-    let changes = facts.get("changed").and_then(Value::as_array).unwrap_or_default();
-    let change = changes.iter().filter_map(Value::as_array).rfind(|change| change[0].as_i64() <= Some(release));
     let exists = since <= Some(release) && until.is_none_or(|until| release < until);
-    exists.then(|| change.map_or(facts, |change| &change[1]).clone())
+    exists.then(|| changed_by(facts, release).clone())
+}
+
+/// Returns the facts of a field or a definition after the changes up to a release. They omit a definition's fields.
+fn changed_by(facts: &Value, release: i64) -> &Value {
+    let mut changes = items(facts, &["changed"]).iter().filter_map(Value::as_array);
+    changes.rfind(|change| change[0].as_i64() <= Some(release)).map_or(facts, |change| &change[1])
 }
 
 /// Parses a definition as one release has it, or with the fields of all.
@@ -112,6 +118,7 @@ pub(super) fn schema(id: TypeId, name: &str, json: &str, release: Option<u32>) -
         _ => format!("k8s.io.api.{name}"),
     };
     let (group, kind) = (name.split('.').next().unwrap_or(name), name.rsplit('.').next().unwrap_or(name));
+    let whole = release.map_or(&row, |release| changed_by(&row, release.into()));
     let object = Object {
         fields: fields
             .iter()
@@ -132,9 +139,9 @@ pub(super) fn schema(id: TypeId, name: &str, json: &str, release: Option<u32>) -
             .collect(),
         definition: Some(id),
         go_type: None,
-        unions: row.get("unions").cloned(),
+        unions: whole.get("unions").cloned(),
     };
-    Schema { atomic: flag(&row, &["atomic"]), ..Schema::of(Shape::Object(Arc::new(object))) }
+    Schema { atomic: flag(whole, &["atomic"]), ..Schema::of(Shape::Object(Arc::new(object))) }
 }
 
 fn is_collection(facts: &Value) -> bool {
@@ -239,15 +246,23 @@ pub(super) fn message(name: &'static str, json: &str) -> Message {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::compatibility::{BINARY, NEWEST};
+    use crate::compatibility::{NEWEST, OLDEST_EXACT};
 
     #[test]
     fn marks_are_found_without_parsing() {
         for row in &super::super::TABLE.definitions {
-            for release in BINARY..=NEWEST {
+            for release in OLDEST_EXACT..=NEWEST {
                 let exists = as_of(&read(row.json), Some(release)).is_some();
                 assert_eq!(releases(row.json).contains(&release), exists, "{}", row.name);
             }
+        }
+    }
+
+    #[test]
+    fn a_definition_can_change_as_a_whole() {
+        for name in ["core.v1.EventSeries", "events.v1.EventSeries"] {
+            let id = by_short_name(name).expect(name);
+            assert_eq!([37, 38].map(|release| super::super::schema(in_release(id, release)).atomic), [false, true]);
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Tests setting feature gates.
 
-use apimachinery::compatibility::BINARY;
+use apimachinery::compatibility::OLDEST_EXACT;
 
 use super::*;
 use crate::features::OLDEST;
@@ -20,7 +20,7 @@ fn named(name: &str) -> Feature {
 
 /// Returns the gates of the release that was recorded.
 fn rows() -> impl Iterator<Item = &'static Gate> {
-    GATES.iter().filter(|gate| gate.is_in(BINARY))
+    GATES.iter().filter(|gate| gate.is_in(OLDEST_EXACT))
 }
 
 #[test]
@@ -37,7 +37,7 @@ fn the_table_says_what_the_real_server_says() {
     assert_eq!(rows().count(), facts.len());
     let help = help_lines();
     for gate in rows() {
-        let spec = gate.at(BINARY).expect("every gate is one of this version");
+        let spec = gate.at(OLDEST_EXACT).expect("every gate is one of this version");
         let stage = if spec.stage == Stage::Stable { "GA" } else { spec.stage.label() };
         let shown = help.iter().any(|line| line.starts_with(&format!("kube:{}=", gate.name)));
         let ours = [gate.name, stage, &spec.default.to_string(), if shown { "yes" } else { "no" }].map(str::to_owned);
@@ -52,7 +52,7 @@ fn versions_have_the_gates_that_the_real_server_has_when_it_emulates_them() {
         .filter(|line| !line.starts_with('#'))
         .map(|line| line.split('\t').collect())
         .collect();
-    for minor in OLDEST..=BINARY {
+    for minor in OLDEST..=OLDEST_EXACT {
         let of_version = facts.iter().filter(|cells| cells[0] == minor.to_string());
         let expected: BTreeMap<&str, (&str, bool, bool)> =
             of_version.map(|cells| (cells[1], (cells[2], cells[3] == "1", cells.get(4) == Some(&"locked")))).collect();
@@ -77,8 +77,8 @@ fn a_gates_life_goes_on_and_what_is_locked_stays_so() {
 
 #[test]
 fn every_gate_may_be_set_in_every_version_as_its_row_says() {
-    for (minor, gate, value) in
-        (OLDEST..=BINARY).flat_map(|minor| rows().flat_map(move |gate| [false, true].map(|value| (minor, gate, value))))
+    for (minor, gate, value) in (OLDEST..=OLDEST_EXACT)
+        .flat_map(|minor| rows().flat_map(move |gate| [false, true].map(|value| (minor, gate, value))))
     {
         let expect = match gate.at(minor) {
             None => Some("feature is PreAlpha"),

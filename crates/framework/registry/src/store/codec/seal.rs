@@ -11,7 +11,7 @@ use crate::resource::Resource;
 
 /// Increment this when the built-in types, their defaults or their conversions change within a release, or the way that
 /// custom resources are pruned and defaulted. Watches from before such an upgrade then expire.
-const EDITION: u8 = 4;
+const EDITION: u8 = 5;
 
 /// The length of a seal, in bytes.
 pub(super) const LEN: usize = u32::BITS as usize;
