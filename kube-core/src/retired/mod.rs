@@ -4,6 +4,7 @@
 //! defaults apply afterwards. Where the protobuf differs too, `tools/builtin-types/retired.py` has the old layout.
 
 pub(crate) mod budgets;
+pub(crate) mod devices;
 mod networking;
 mod pod_groups;
 mod workloads;
@@ -32,6 +33,7 @@ pub(crate) fn upgrade(object: &mut Value) {
         ("v1beta1", "Ingress") => networking::ingress(object),
         ("v1beta1", "EndpointSlice") => each(object, "endpoints", networking::endpoint),
         ("v1beta1", "PodDisruptionBudget") => budgets::from_v1beta1(object),
+        ("v1beta1", "ResourceClaim" | "ResourceClaimTemplate" | "ResourceSlice") => devices::from_v1beta1(object),
         ("v1beta1", "CertificateSigningRequest") => signing_request(object),
         ("v1beta1", "MutatingWebhookConfiguration" | "ValidatingWebhookConfiguration") => {
             each(object, "webhooks", webhook);

@@ -1,28 +1,16 @@
 //! Converts `resource.k8s.io/v1beta1` to and from v1. In v1beta1, a device request's fields are inline, and a device's
 //! properties are nested in a separate field.
 
-use apimachinery::{Map, Str, Value};
+use apimachinery::{Str, Value};
 use registry::resource::Conversion;
 
 use crate::{
     conversion::renamed,
-    defaults::{each, within},
+    retired::devices::{each_device, each_request, from_v1beta1},
 };
 
 /// Conversion to and from v1beta1.
 pub(super) struct V1Beta1;
-
-/// The members of a request for exactly one kind of device.
-const REQUEST: [&str; 8] = [
-    "adminAccess",
-    "allocationMode",
-    "capacity",
-    "count",
-    "derivedAttributes",
-    "deviceClassName",
-    "selectors",
-    "tolerations",
-];
 
 impl Conversion for V1Beta1 {
     fn from_storage(&self, object: Value) -> Value {
@@ -47,24 +35,7 @@ impl Conversion for V1Beta1 {
 
     fn to_storage(&self, object: Value) -> Value {
         let mut object = renamed(object, Str::new_static("resource.k8s.io/v1"));
-        each_request(&mut object, |request| {
-            let mut exactly = Map::default();
-            for name in REQUEST {
-                let said = request.remove(name).filter(|value| !is_unsaid(name, value));
-                said.into_iter().for_each(|value| drop(exactly.insert(name, value)));
-            }
-            if !exactly.is_empty() {
-                if !exactly.contains_key("deviceClassName") {
-                    exactly.insert("deviceClassName", "");
-                }
-                request.insert("exactly", exactly);
-            }
-        });
-        each_device(&mut object, |device| {
-            if let Some(Value::Object(basic)) = device.remove("basic") {
-                device.extend(basic.into_entries());
-            }
-        });
+        from_v1beta1(&mut object);
         object
     }
 
@@ -82,39 +53,6 @@ impl Conversion for V1Beta1 {
             }
         });
         object
-    }
-}
-
-/// Returns whether a request member has its unset value. `adminAccess` distinguishes false from unset.
-fn is_unsaid(name: &str, value: &Value) -> bool {
-    match value {
-        Value::Null => true,
-        Value::String(text) => text.is_empty(),
-        Value::Int(number) => *number == 0 && name == "count",
-        _ => false,
-    }
-}
-
-/// Visits each request of a claim or claim template.
-fn each_request(object: &mut Value, mut rule: impl FnMut(&mut Map)) {
-    let mut of_spec = |spec: &mut Value| {
-        within(spec, "devices", |devices| {
-            each(devices, "requests", |request| request.as_object_mut().into_iter().for_each(&mut rule));
-        });
-    };
-    match object.str_at(&["kind"]) {
-        Some("ResourceClaim") => within(object, "spec", of_spec),
-        Some("ResourceClaimTemplate") => within(object, "spec", |spec| within(spec, "spec", &mut of_spec)),
-        _ => {}
-    }
-}
-
-/// Visits each device of a slice.
-fn each_device(object: &mut Value, mut rule: impl FnMut(&mut Map)) {
-    if object.str_at(&["kind"]) == Some("ResourceSlice") {
-        within(object, "spec", |spec| {
-            each(spec, "devices", |device| device.as_object_mut().into_iter().for_each(&mut rule));
-        });
     }
 }
 
