@@ -19,13 +19,23 @@ use registry::{
 
 use crate::{conversion::renamed, groups::core::services::SERVICES, strategy::KindStrategy};
 
-/// The storage versions that later releases chose: the release, the resource, and a version that differs from the
-/// declared one only in name.
-const MOVED: &[(u32, &str, &str)] = &[
-    (37, "devicetaintrules", "resource.k8s.io/v1beta2"),
-    (37, "mutatingadmissionpolicies", "admissionregistration.k8s.io/v1"),
-    (37, "mutatingadmissionpolicybindings", "admissionregistration.k8s.io/v1"),
+/// The storage versions that later releases chose: the release, the resource, a version that differs from the declared
+/// one only in name, and when it is used.
+const MOVED: &[(u32, &str, &str, MoveCondition)] = &[
+    (37, "devicetaintrules", "resource.k8s.io/v1beta2", MoveCondition::Compatible),
+    (37, "mutatingadmissionpolicies", "admissionregistration.k8s.io/v1", MoveCondition::Compatible),
+    (37, "mutatingadmissionpolicybindings", "admissionregistration.k8s.io/v1", MoveCondition::Compatible),
+    (38, "compositepodgroups", "scheduling.k8s.io/v1beta1", MoveCondition::Always),
 ];
+
+/// When a release uses the storage version that it chose.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum MoveCondition {
+    /// If the oldest compatible server can read it.
+    Compatible,
+    /// Whatever that server can read, as upstream does for a resource that was alpha.
+    Always,
+}
 
 /// Returns the rows of a release's server, with its default features and the declared storage versions.
 pub fn resources_of(release: u32) -> Vec<Resource> {
@@ -53,13 +63,15 @@ fn declared_in(release: u32) -> Vec<Resource> {
     rows
 }
 
-/// Applies [`MOVED`], where the oldest compatible server can read the result.
+/// Applies [`MOVED`].
 fn move_storage(rows: &mut [Resource], versions: Versions) {
-    for (_, plural, api_version) in MOVED.iter().filter(|(since, ..)| *since <= versions.binary()) {
+    for (_, plural, api_version, condition) in MOVED.iter().filter(|(since, ..)| *since <= versions.binary()) {
         let all = || rows.iter().filter(|row| row.plural == *plural);
         let from = all().find(|row| row.is_storage_version()).cloned();
         let to = all().find(|row| row.api_version() == *api_version).cloned();
-        if let Some((from, to)) = from.zip(to).filter(|(_, to)| to.availability.introduced <= versions.compatible) {
+        if let Some((from, to)) = from.zip(to)
+            && (*condition == MoveCondition::Always || to.availability.introduced <= versions.compatible)
+        {
             rows.iter_mut().filter(|row| row.plural == *plural).for_each(|row| store_in(row, &from, &to));
         }
     }

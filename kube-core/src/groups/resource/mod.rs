@@ -35,7 +35,7 @@ pub(crate) fn resources() -> Vec<Resource> {
         renamed(slices),
     ];
     let beta1 = [classes(V1BETA1), claims(V1BETA1), templates(V1BETA1), slices(V1BETA1)]
-        .map(|row| row.stored_as(V1, conversion::V1Beta1).deprecated_since(35, None));
+        .map(|row| row.stored_as(V1, conversion::V1Beta1).deprecated_since(35, None).until(38));
     let others = [
         taint_rules(V1).renamed_from(V1ALPHA3).since(37),
         taint_rules(V1ALPHA3).deprecated_since(36, None),

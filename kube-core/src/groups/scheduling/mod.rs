@@ -41,15 +41,10 @@ pub(crate) fn resources() -> Vec<Resource> {
             .table(printer::PRIORITY_CLASSES)
             .strategy(RULES)
             .short(&["pc"]),
+        composite_groups(V1BETA1).renamed_from(V1ALPHA3).since(38),
         pod_groups(V1BETA1),
         workloads(V1BETA1),
-        V1ALPHA3
-            .namespaced("compositepodgroups", "CompositePodGroup", "L+dT284DGFE=")
-            .table(groups::COMPOSITE_TABLE)
-            .strategy(groups::COMPOSITE_GROUPS)
-            .status()
-            .gated(FeatureGate::CompositePodGroup)
-            .since(37),
+        composite_groups(V1ALPHA3).since(37),
         pod_groups(V1ALPHA3).renamed_from(V1BETA1),
         workloads(V1ALPHA3).renamed_from(V1BETA1),
         V1ALPHA2
@@ -68,6 +63,15 @@ pub(crate) fn resources() -> Vec<Resource> {
     .into_iter()
     .map(Row::build)
     .collect()
+}
+
+fn composite_groups(version: GroupVersion) -> Row {
+    version
+        .namespaced("compositepodgroups", "CompositePodGroup", "L+dT284DGFE=")
+        .table(groups::COMPOSITE_TABLE)
+        .strategy(groups::COMPOSITE_GROUPS)
+        .status()
+        .gated(FeatureGate::CompositePodGroup)
 }
 
 fn pod_groups(version: GroupVersion) -> Row {
