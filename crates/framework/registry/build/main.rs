@@ -17,7 +17,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The releases whose texts are served: from `OLDEST_EXACT` to `NEWEST` in `apimachinery::compatibility`.
+/// The releases from `apimachinery::compatibility::OLDEST_EXACT` on that k8s-openapi has. Later ones get the last texts.
 const RELEASES: RangeInclusive<u32> = 36..=37;
 /// The record terminator, which occurs in no description.
 const RECORD: char = '\u{1e}';

@@ -9,6 +9,22 @@ const RECORD: char = '\u{1e}';
 const UNIT: char = '\u{1f}';
 const WATCH_EVENT: &str = "io.k8s.apimachinery.pkg.apis.meta.v1.WatchEvent";
 
+/// Parts of the names of definitions that k8s-openapi lacks, each with the part that names the counterpart that it has.
+const COUNTERPARTS: [(&str, &str); 4] = [
+    (".scheduling.v1.Workload", ".scheduling.v1alpha3.Workload"),
+    (".scheduling.v1beta1.CompositePodGroup", ".scheduling.v1alpha3.CompositePodGroup"),
+    (".CounterRequirement", ".Counter"),
+    // These versions exist only in emulated releases.
+    (".v1beta1.", ".v1."),
+];
+
+/// Descriptions of the fields that need no gate and are newer than k8s-openapi: the type, the member and the text.
+const OWN: [(&str, &str, &str); 1] = [(
+    "DeviceTaintSelector",
+    "all",
+    "Selects every device in the cluster. If it is set, it must be true, and driver, pool and device must be unset.",
+)];
+
 /// Returns all descriptions as one string.
 pub fn all() -> &'static str {
     DOCS
@@ -16,7 +32,7 @@ pub fn all() -> &'static str {
 
 /// Returns the description of a definition (`io.k8s.api.core.v1.PodSpec`).
 pub fn of_type(definition: &str) -> Option<&'static str> {
-    let text = find(definition, "").or_else(|| find(&stable(definition)?, ""))?;
+    let text = find(definition, "").or_else(|| find(&counterpart(definition)?, ""))?;
     if definition == WATCH_EVENT { text.split_once("\n\n").map(|(text, _)| text) } else { Some(text) }
 }
 
@@ -27,13 +43,19 @@ pub fn of_member(definition: &str, member: &str) -> Option<&'static str> {
         "object" if definition == WATCH_EVENT => find(definition, "")?.split_once("\n\n").map(|(_, text)| text),
         "apiVersion" | "kind" => find("io.k8s.apimachinery.pkg.apis.meta.v1.DeleteOptions", member),
         "metadata" if definition.ends_with("List") => find("io.k8s.apimachinery.pkg.apis.meta.v1.Status", member),
-        _ => find(&stable(definition)?, member),
+        _ => own(definition, member).or_else(|| find(&counterpart(definition)?, member)),
     })
 }
 
-/// Returns the stable counterpart of a definition that exists only in emulated versions.
-fn stable(definition: &str) -> Option<String> {
-    definition.contains(".v1beta1.").then(|| definition.replace(".v1beta1.", ".v1."))
+fn own(definition: &str, member: &str) -> Option<&'static str> {
+    let (_, name) = definition.rsplit_once('.')?;
+    OWN.iter().find(|(owner, held, _)| *owner == name && *held == member).map(|(.., text)| *text)
+}
+
+/// Returns the definition whose texts stand in for those of one that k8s-openapi lacks.
+fn counterpart(definition: &str) -> Option<String> {
+    let (part, instead) = COUNTERPARTS.iter().find(|(part, _)| definition.contains(*part))?;
+    Some(definition.replace(*part, instead))
 }
 
 /// Returns the text of the server's release. A release has records only for what it changed.
