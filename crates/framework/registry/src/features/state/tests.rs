@@ -186,7 +186,28 @@ fn each_release_has_its_own_gates() {
     assert!(is_on(37, &[], "CSINodeStatus") && !is_on(36, &[], "CSINodeStatus"));
     assert!(!is_on(36, &[("AllAlpha", true)], "H2CContainerProbe"));
     assert!(!is_on(37, &[], "DRAFractionalCapacityRange"));
-    assert_eq!([33, 36, 37].map(|minor| Features::of_release(minor).release()), [36, 36, 37]);
+    assert_eq!([33, 36, 37, 38].map(|minor| Features::of_release(minor).release()), [36, 36, 37, 38]);
+}
+
+#[test]
+fn a_gate_is_merged_only_after_its_removal() {
+    let is_on = |minor: u32| {
+        state(minor, &[("GenericWorkload", true)]).expect("may be set").enabled(FeatureGate::PodGroupPreemptionPolicy)
+    };
+    assert_eq!([36, 37, 38].map(is_on), [false, false, true]);
+}
+
+#[test]
+fn a_newer_minimum_enables_only_what_is_implemented() {
+    for (gate, expect) in [
+        (FeatureGate::DRANodeAllocatableResources, [false, true]),
+        (FeatureGate::CertificateSigningRequestMLDSA, [false, false]),
+        (FeatureGate::PodCertificateMLDSA, [false, false]),
+        (FeatureGate::ServiceAccountTokenMLDSA, [false, false]),
+    ] {
+        let is_on = |compatible: u32| GateState::unset(Versions { emulated: 38, compatible }).enabled(gate);
+        assert_eq!([37, 38].map(is_on), expect, "{gate}");
+    }
 }
 
 #[test]
