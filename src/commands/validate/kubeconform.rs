@@ -43,7 +43,7 @@ const FLAGS: &[Flag] = &[
     Flag::new("ignore-filename-pattern", StringArray, "", "A regular expression for paths that are not read. Repeat the flag for several."),
     Flag::new("ignore-missing-schemas", Bool, "", "Skip the documents of kinds that have no schema."),
     Flag::new("insecure-skip-tls-verify", Bool, "", "Accept any certificate from the servers of schemas."),
-    Flag::new("kubernetes-version", Text, "master", "The cluster's version, such as 1.34.0. The nearest from 1.33 to 1.37 is used."),
+    Flag::new("kubernetes-version", Text, "master", "The cluster's version, such as 1.34.0. The nearest from 1.33 to 1.38 is used."),
     Flag::new("n", Int, "4", "In kubeconform, the number of workers. It is accepted here, and has no effect."),
     Flag::new("output", Text, "text", "The format of the report: json, junit, pretty, tap or text."),
     Flag::new("reject", Strings, "", "Kinds that are errors, such as Secret or apps/v1/Deployment."),

@@ -46,7 +46,7 @@ pub(super) const OWN: &[Flag] = &[
     Flag::new("as", Text, "", "The user who applies the documents, such as system:serviceaccount:ci:deployer. Unset: an administrator."),
     Flag::new("as-group", StringArray, "", "A group of that user. Repeat the flag for several groups."),
     Flag::new("namespace", Text, "default", "The namespace of the documents that name none. Also -n."),
-    Flag::new("kubernetes-version", Text, "", "The cluster's version, from 1.33 to 1.37. A patch version is ignored. 1.37 has had no complete comparison with the Go server. Unset: the server's default."),
+    Flag::new("kubernetes-version", Text, "", "The cluster's version, from 1.33 to 1.38. A patch version is ignored. 1.37 and 1.38 have had no complete comparison with the Go server. Unset: the server's default."),
     Flag::new("print", Bool, "", "Write the accepted objects as they would be stored, including Secrets. The report goes to standard error."),
     Flag::new("output", Text, "text", "The format of the report: text, json, junit, sarif or github. Also -o."),
     Flag::new("verbose", Bool, "", "Also list valid documents and skipped files."),
