@@ -354,7 +354,7 @@ fn a_server_that_emulates_a_version_has_its_features_and_apis() {
     let check = |arguments: &[&str], expect: &str| {
         assert_eq!(configure(arguments).expect_err("is refused"), expect, "{arguments:?}");
     };
-    check(&["--emulated-version=1.38"], "emulation version 1.38 is not between [1.33, 1.37.0]");
+    check(&["--emulated-version=1.39"], "emulation version 1.39 is not between [1.33, 1.38.0]");
     check(
         &["--emulated-version=1.34", "--min-compatibility-version=1.35"],
         "minCompatibilityVersion version 1.35 is not between [1.33, 1.34]",

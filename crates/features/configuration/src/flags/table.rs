@@ -111,7 +111,7 @@ pub static FLAGS: &[Flag] = &[
     // Generic
     row(Generic, "advertise-address", Ip, "", Used, "IP address that the server publishes to the cluster in the kubernetes Service's endpoints. If unset, --bind-address or else the address of the host's default route."),
     row(Generic, "cors-allowed-origins", Strings, "", Used, "Regular expressions for the origins that may send cross-origin requests. If empty, CORS is disabled."),
-    row(Generic, "emulated-version", Strings, "", Used, "Kubernetes version whose APIs and feature gates the server emulates, from 1.33 to 1.37, as 1.35 or kube=1.35. 1.37 has had no complete comparison with the Go server."),
+    row(Generic, "emulated-version", Strings, "", Used, "Kubernetes version whose APIs and feature gates the server emulates, from 1.33 to 1.38, as 1.35 or kube=1.35. 1.37 and 1.38 have had no complete comparison with the Go server."),
     row(Generic, "emulation-forward-compatible", Bool, "", Used, "With --emulated-version, also serve newer beta and stable versions of the enabled APIs."),
     row(Generic, "external-hostname", String, "", Used, "Host name or IP address, with an optional port, to use in URLs that the server generates, such as those in OpenID discovery."),
     row(Generic, "feature-gates", FeatureGates, "", Used, "Feature gates to enable or disable, as Name=true,Other=false. An unknown or locked gate is an error. The gates are:"),
