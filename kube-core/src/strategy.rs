@@ -455,6 +455,18 @@ impl Strategy for KindStrategy {
         self.rules.revalidates_subresources
     }
 
+    fn supersede_metadata_errors(
+        &self,
+        cx: &WriteContext<'_>,
+        new: &Value,
+        old: Option<&Value>,
+        errors: &mut Vec<FieldError>,
+    ) {
+        if !errors.is_empty() {
+            self.declared(cx).supersede_in_metadata(cx.features, new, old, errors);
+        }
+    }
+
     fn prepare_create(&self, cx: &WriteContext<'_>, object: &mut Value) {
         if self.rules.traits.has_status && !self.rules.keeps_status {
             let map = object.make_object();

@@ -114,6 +114,16 @@ pub trait Strategy: Send + Sync {
         self.validate(cx, new)
     }
 
+    /// Removes the errors in an object's metadata that this strategy's own validation reports in other words.
+    fn supersede_metadata_errors(
+        &self,
+        _cx: &WriteContext<'_>,
+        _new: &Value,
+        _old: Option<&Value>,
+        _errors: &mut Vec<FieldError>,
+    ) {
+    }
+
     /// Prepares a status subresource update, in which only the status and some metadata may change.
     fn prepare_status_update(&self, _cx: &WriteContext<'_>, new: &mut Value, old: &Value) {
         let fields: Vec<Str> = [new, old]

@@ -441,6 +441,7 @@ impl Registry {
             None => self.look_again(&write.context(&self.settings), new, old, &mut errors),
         }
         let cx = write.context(&self.settings);
+        strategy.supersede_metadata_errors(&cx, new, Some(old), &mut errors);
         let rules = |new: &Value, old: &Value| match cx.subresource {
             "" => strategy.validate_update(&cx, new, old),
             "status" => strategy.validate_status_update(&cx, new, old),

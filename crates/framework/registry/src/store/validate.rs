@@ -21,6 +21,7 @@ pub fn findings_of_new(row: &Resource, cx: &WriteContext<'_>, object: &Value) ->
         return if errors.is_empty() { findings_in_metadata(row, object) } else { errors };
     }
     let mut errors = findings_in_metadata(row, object);
+    strategy.supersede_metadata_errors(cx, object, None, &mut errors);
     errors.extend(strategy.validate(cx, object));
     errors
 }
