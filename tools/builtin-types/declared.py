@@ -128,7 +128,8 @@ def members(of: golang.Type) -> Iterator[Member]:
     rules: list[str] = []
     first_of_union = next((field for field in of.fields if enforced(field.markers, "unionMember")), None)
     for field in of.fields:
-        rules += (f"{it.prefix}{it.name}={json_name(field)},{it.argument}" for it in enforced(field.markers, *DEPENDENT))
+        for it in enforced(field.markers, *DEPENDENT):
+            rules.append(f"{it.prefix}{it.name}={json_name(field)},{it.argument}")
         if field is first_of_union:
             rules.append(union_rule(of))
     for switch in (json_name(field) for field in of.fields if enforced(field.markers, "modeDiscriminator")):

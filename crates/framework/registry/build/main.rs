@@ -17,7 +17,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The releases from `apimachinery::compatibility::OLDEST_EXACT` on that k8s-openapi has. Later ones get the last texts.
+/// The releases that k8s-openapi has, from `OLDEST_EXACT` in `apimachinery::compatibility` on. Later ones get the texts
+/// of the last.
 const RELEASES: RangeInclusive<u32> = 36..=37;
 /// The record terminator, which occurs in no description.
 const RECORD: char = '\u{1e}';

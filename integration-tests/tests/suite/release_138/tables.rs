@@ -89,7 +89,10 @@ fn alpha_fields_are_known_and_dropped() {
     let server = start("1.38", &["--feature-gates=AllAlpha=true,AllBeta=true"]);
     let container = json!({"name": "c", "image": "i", "hostCgroupNamespace": true,
         "securityContext": {"cgroupOptions": {"mountMode": "ReadWrite"}}});
-    let template = |restart: &str| json!({"metadata": {"labels": {"a": "b"}}, "spec": {"restartPolicy": restart, "containers": [container]}});
+    let template = |policy: &str| {
+        let spec = json!({"restartPolicy": policy, "containers": [container]});
+        json!({"metadata": {"labels": {"a": "b"}}, "spec": spec})
+    };
     let rule = json!({"name": "named", "action": "Ignore", "onExitCodes": {"operator": "In", "values": [1]}});
     let counters = json!({"c": {"value": "1", "valueFrom": {"capacityName": "named"}}});
     let slice = json!({"driver": "d.example", "allNodes": true, "pool": {"name": "p", "resourceSliceCount": 1},

@@ -1,6 +1,7 @@
 //! The group versions registered in Kubernetes.
 
-/// Every group version registered in the core API server of [`apimachinery::compatibility::OLDEST_EXACT`], served or not.
+/// Every group version registered in the core API server of [`apimachinery::compatibility::OLDEST_EXACT`], served
+/// or not.
 pub(crate) const REGISTERED: &[(&str, &[&str])] = &[
     ("", &["v1"]),
     ("admissionregistration.k8s.io", &["v1", "v1alpha1", "v1beta1"]),
