@@ -11,7 +11,7 @@ use bytes::Bytes;
 use generic_server::tasks::Task;
 use registry::Backing;
 use storage::growth::Purpose;
-use storage::{Error, Expect, Range, Store};
+use storage::{Error, Expect, Range, Store, compressed};
 
 /// The lifetime of an address that is not renewed.
 const TTL: Duration = Duration::from_secs(15);
@@ -73,6 +73,8 @@ impl Addresses {
 
 /// Decodes the owner and address from JSON or protobuf.
 fn read(stored: &[u8]) -> Option<(Str, String)> {
+    let plain = compressed::unpack(stored).ok()?;
+    let stored: &[u8] = &plain;
     let stored = match stored.starts_with(b"k8s\0") {
         true => protobuf::decode(stored).ok()?,
         false => json::decode(stored).ok()?,

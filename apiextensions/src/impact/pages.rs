@@ -5,7 +5,7 @@ use apimachinery::{
     codec::{cbor, json},
 };
 use registry::Lister;
-use storage::{Error, KeyValue};
+use storage::{Error, KeyValue, compressed};
 
 /// The number of values in the first page.
 const FIRST_PAGE: usize = 16;
@@ -35,7 +35,7 @@ impl<'a> StoredPages<'a> {
         }
         let page = self.lister.stored_page(self.start.clone(), self.limit).await?;
         let Some(last) = page.items.last() else { return Ok(None) };
-        let largest = page.items.iter().map(|stored| stored.value.len()).max().unwrap_or(0);
+        let largest = page.items.iter().map(|stored| compressed::unpacked_size(&stored.value)).max().unwrap_or(0);
         self.start = Some(format!("{}\0", last.key));
         self.limit = (PAGE_BYTES / largest.max(1)).clamp(1, MAX_PAGE);
         self.is_done = page.remaining == 0;
@@ -45,6 +45,8 @@ impl<'a> StoredPages<'a> {
 
 /// Decodes a stored custom resource without its schema. Returns `None` if it is damaged or cannot be decrypted.
 pub fn decode_stored(value: &[u8]) -> Option<Value> {
+    let plain = compressed::unpack(value).ok()?;
+    let value: &[u8] = &plain;
     let object =
         if value.starts_with(cbor::SELF_DESCRIBED) { cbor::decode(value).ok()? } else { json::decode(value).ok()? };
     object.str_at(&["apiVersion"])?;

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use registry::Backing;
 use storage::growth::Purpose;
-use storage::{Error as StoreError, Expect, Revision, Store};
+use storage::{Error as StoreError, Expect, Revision, Store, compressed};
 
 use super::metrics::Usage;
 
@@ -173,7 +173,8 @@ impl Map {
             self.store.delete(&self.key, found.mod_revision).await.map_err(unavailable)?;
             return Ok((bits, None, true));
         }
-        let (range, taken) = parse(&found.value).map_err(Status::internal_error)?;
+        let plain = compressed::unpack(&found.value).map_err(Status::internal_error)?;
+        let (range, taken) = parse(&plain).map_err(Status::internal_error)?;
         let first = (self.first)(&range);
         let first = first.ok_or_else(|| Status::internal_error(format!("the stored range is {range:?}")))?;
         bits.take_all(first, &taken);

@@ -16,7 +16,7 @@ use apimachinery::{
 use auth::User;
 use configuration::config::Config;
 use registry::{Backing, Lister, Listers, resource::WriteContext};
-use storage::{Error, KeyValue, Range, embedded};
+use storage::{Error, KeyValue, Range, compressed, embedded};
 
 use super::{
     quota::Sizes,
@@ -145,7 +145,7 @@ impl Scan<'_> {
         if path == "/services/specs/default/kubernetes" {
             self.report.service_addresses = assembly::cluster_ips(&json::decode(&served).unwrap_or_default());
         }
-        let lost = unknown_fields(&stored.value);
+        let lost = compressed::unpack(&stored.value).map(|plain| unknown_fields(&plain)).unwrap_or_default();
         if !lost.is_empty() {
             self.error(key, format_args!("has fields that this server would drop: {}", lost.join(", ")));
         }

@@ -12,7 +12,7 @@ use outbound::{
     HttpsClient, Identity, Trust,
     egress::{Egress, Network},
 };
-use storage::{KeyValue, Store, limits::MAX_VALUE};
+use storage::{KeyValue, Store, compressed, limits::MAX_VALUE};
 
 use super::report::Report;
 
@@ -33,10 +33,12 @@ pub(super) struct Sizes {
 impl Sizes {
     /// Adds an object, whose JSON is `served`.
     pub(super) fn count(&mut self, stored: &KeyValue, served: &[u8]) {
-        // An object that is too large as JSON stays protobuf.
-        let is_converted = stored.value.starts_with(protobuf::MAGIC) && served.len() <= MAX_VALUE;
+        // An object that is too large as JSON stays protobuf. None stays compressed.
+        let is_compact = stored.value.starts_with(protobuf::MAGIC) || compressed::is_compressed(&stored.value);
+        let is_converted = is_compact && served.len() <= MAX_VALUE;
+        let rewritten_size = if is_converted { served.len() } else { compressed::unpacked_size(&stored.value) };
         self.stored += stored.key.len() + stored.value.len();
-        self.as_json += stored.key.len() + if is_converted { served.len() } else { stored.value.len() };
+        self.as_json += stored.key.len() + rewritten_size;
     }
 
     /// Returns the factor by which all of these together grow in JSON.

@@ -12,11 +12,11 @@ use apimachinery::{
     Value,
     codec::{cbor, json, protobuf},
 };
-use storage::{KeyValue, Store, embedded, encrypt};
+use storage::{KeyValue, Store, compressed, embedded, encrypt};
 
 use super::archive;
 
-/// The size of the objects that are read from one file, in bytes as they are stored.
+/// The size of the objects that are read from one file, in bytes as they are stored without compression.
 const MAX_BYTES: usize = 256 << 20;
 
 /// The resources that no manifest depends on, as their keys name them.
@@ -49,7 +49,7 @@ fn read(path: &Path, prefix: &str, max_bytes: usize) -> Result<Vec<Value>> {
     // A decoded object can take many times its stored size, so all are measured before any is decoded.
     let mut bytes = 0;
     scan(path, part.clone(), prefix, |stored, _| {
-        bytes += stored.value.len();
+        bytes += compressed::unpacked_size(&stored.value);
         ensure!(bytes <= max_bytes, "it has more than {} MiB of objects; give only those that matter", max_bytes >> 20);
         Ok(())
     })?;
@@ -93,6 +93,8 @@ pub fn encryption_config_in(path: &Path) -> Result<Option<Vec<u8>>> {
 
 /// Decodes a stored value that is not encrypted, whatever its encoding.
 pub fn decode(stored: &[u8]) -> Option<Value> {
+    let plain = compressed::unpack(stored).ok()?;
+    let stored: &[u8] = &plain;
     match stored.starts_with(protobuf::MAGIC) {
         true => protobuf::decode(stored).ok(),
         false => json::decode(stored).ok().or_else(|| cbor::decode(stored).ok()),

@@ -10,7 +10,7 @@ use backup::Resources;
 use bytes::Bytes;
 use registry::Backing;
 use storage::{
-    Revision,
+    Revision, compressed,
     embedded::{Embedded, History},
     encrypt::{self, Keyring},
 };
@@ -56,14 +56,18 @@ impl Layout {
         Place { key, resource: resource.to_owned(), namespace: "".into(), name: name.into() }
     }
 
-    /// Decrypts a value with the server's keys.
+    /// Decrypts a value with the server's keys, and unpacks it if it is compressed.
     pub(crate) async fn read(&self, place: &Place, stored: Bytes) -> Read {
         let GroupResource { group, resource } = &place.resource;
-        let plain = match (encrypt::unconfigured(&stored), &self.backing.encryption) {
+        let mut plain = match (encrypt::unconfigured(&stored), &self.backing.encryption) {
             (None, _) => stored,
             (Some(why), None) => return Err(why),
             (Some(_), Some(encryption)) => encryption.decrypt((group, resource), &place.key, stored).await?,
         };
+        if compressed::is_compressed(&plain) {
+            let unpacked = compressed::unpack(&plain).map_err(|error| error.to_string())?.into_owned();
+            plain = Bytes::from(unpacked);
+        }
         let json = match plain.starts_with(b"{") {
             true => plain.clone(),
             false => json::encode(&backup::decode(&plain).ok_or("it cannot be decoded")?).into(),
@@ -100,9 +104,13 @@ impl Past {
         let mut room = Ok(());
         let mut read = |at: usize, stored: Option<Bytes>| {
             if room.is_ok() {
-                room = self.store.count_gathered(stored.as_ref().map_or(0, Bytes::len));
+                let stored_size = stored.as_ref().map_or(0, Bytes::len);
                 let stored = stored.ok_or_else(|| "its value is damaged".to_owned());
-                visit(at, stored.and_then(|stored| self.read(writes[at].1, stored)));
+                let value = stored.and_then(|stored| self.read(writes[at].1, stored));
+                // A compressed value has grown by now.
+                let plain_size = value.as_ref().map_or(0, |content| content.stored.len());
+                room = self.store.count_gathered(stored_size.max(plain_size));
+                visit(at, value);
             }
         };
         self.history.values(&revisions, &mut read).and(room).map_err(failed)

@@ -16,6 +16,7 @@
 
 pub mod api;
 pub mod cache;
+pub mod compressed;
 pub mod conformance;
 pub mod embedded;
 pub mod encrypt;

@@ -13,7 +13,7 @@ use apimachinery::{
 };
 use kube_core::LOST_OWNER;
 use storage::{
-    Expect, KeyValue, Range, Store,
+    Expect, KeyValue, Range, Store, compressed,
     embedded::{Embedded, EmbeddedOptions, Repaired},
     encrypt::{self, Encryption, EncryptionRules},
 };
@@ -143,7 +143,8 @@ impl Objects {
                     value = plain.value;
                 }
                 let Some(object) = decode(&value) else {
-                    if is_encrypted {
+                    // Another server may read a compressed value, so its dependents have not lost their owner.
+                    if is_encrypted || compressed::is_compressed(&value) {
                         census.unreadable.insert(&key, &self.resources);
                     }
                     continue;
@@ -198,7 +199,8 @@ impl Objects {
                 object.set(&OWNERS, left);
             }
         }
-        let compact = stored.value.starts_with(protobuf::MAGIC).then(|| protobuf::encode(&object).ok()).flatten();
+        let is_protobuf = compressed::unpack(&stored.value).is_ok_and(|plain| plain.starts_with(protobuf::MAGIC));
+        let compact = is_protobuf.then(|| protobuf::encode(&object).ok()).flatten();
         let (value, owners) = (compact.unwrap_or_else(|| json::encode(&object)), owners.join(", "));
         Some(match store.put(key, value.into(), Expect::Revision(stored.mod_revision), None).await {
             Ok(_) => format!("dependent: {key}: it has lost {owners}"),

@@ -31,7 +31,7 @@ use auth::User;
 use futures_util::future::join_all;
 use generic_server::{offload, pipeline::client::segment, table::Lookup};
 use parking_lot::Mutex;
-use storage::cache::Object;
+use storage::{cache::Object, compressed::unpacked_size};
 use tokio::{
     sync::Semaphore,
     time::{Instant, timeout},
@@ -217,7 +217,9 @@ impl Migration<'_> {
         while let Some(page) = pages.next_page().await.map_err(Status::internal_error)? {
             for value in &page {
                 tokio::task::consume_budget().await;
-                let Some(stored) = offload::once(value.value.len(), || decode_stored(&value.value)) else { continue };
+                let Some(stored) = offload::once(unpacked_size(&value.value), || decode_stored(&value.value)) else {
+                    continue;
+                };
                 let entries = items(&stored, &["metadata", "managedFields"]).iter();
                 let mut versions = entries.filter_map(|entry| entry.str_at(&["apiVersion"])?.split_once('/'));
                 if versions.any(|(_, version)| unserved.contains(version)) {

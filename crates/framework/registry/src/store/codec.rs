@@ -28,6 +28,7 @@ use bytes::Bytes;
 use storage::{
     Revision,
     cache::{Decode, DecodeError, Decoded, Fields, Labels, Previous},
+    compressed,
     limits::MAX_VALUE,
 };
 
@@ -198,7 +199,8 @@ impl StoredForm {
         match self {
             Self::Json(form) | Self::Protobuf(form)
                 if self.has_read_foreign()
-                    && let Some(whole) = form.normalizer.with_foreign(new, old) =>
+                    && let Ok(old) = compressed::unpack(old)
+                    && let Some(whole) = form.normalizer.with_foreign(new, &old) =>
             {
                 self.encode(&whole)
             }
@@ -239,6 +241,10 @@ impl StoredForm {
     /// Returns whether two stored values hold the same object in the same version, before any defaults and regardless
     /// of encoding. If `stored` is protobuf, only what protobuf can hold is compared.
     pub fn same(&self, stored: &[u8], other: &[u8]) -> bool {
+        // A Go server that does not compress rewrites such a value too, so that a migration leaves none behind.
+        if compressed::is_compressed(stored) {
+            return false;
+        }
         let read = |bytes: &[u8]| {
             let mut object = match bytes.starts_with(protobuf::MAGIC) {
                 true => protobuf::decode(bytes).ok()?,
@@ -318,10 +324,12 @@ impl StoredForm {
         layout::served(stored, self.sent_head(stored).unwrap_or_default(), summary, revision)
     }
 
-    /// Normalizes bytes from another writer (protobuf, CBOR, a different member order or version, an embedded
+    /// Normalizes bytes from another writer (compression, protobuf, CBOR, a different member order or version, an embedded
     /// resourceVersion, other defaults).
     fn rewrite(&self, stored: &[u8], previous: Previous<'_>) -> Result<Value, DecodeError> {
         self.layout().check_decrypted(stored)?;
+        let plain = compressed::unpack(stored).map_err(|error| DecodeError(error.to_string()))?;
+        let stored: &[u8] = &plain;
         match self {
             Self::Json(form) | Self::Protobuf(form) => {
                 form.note_unsealed();

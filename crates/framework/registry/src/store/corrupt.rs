@@ -12,7 +12,7 @@ use apimachinery::{
 };
 use storage::{
     Error as StoreError,
-    cache::{Broken, CacheEntry, ReadAt},
+    cache::{Broken, CacheEntry, ReadAt, ReadFailure},
 };
 
 use super::{Deleted, Lister, Registry, Write};
@@ -25,17 +25,24 @@ impl Lister {
     /// Returns the get or delete error for an unreadable object.
     pub fn unreadable(&self, entry: &CacheEntry) -> Status {
         let CacheEntry::Broken(broken) = entry else { return Status::internal_error("the object can be read") };
-        match (self.settings.deletes_unreadable, broken.encrypted) {
-            (true, _) => Status::internal_error(corrupt(self.below_root(&broken.key), broken)),
-            (false, true) => Status::internal_error(&broken.error.0),
-            (false, false) => Status::unknown_error(&broken.error.0),
+        if self.is_deletable(broken) {
+            Status::internal_error(corrupt(self.below_root(&broken.key), broken))
+        } else if broken.failure == ReadFailure::Decoding {
+            Status::unknown_error(&broken.error.0)
+        } else {
+            Status::internal_error(&broken.error.0)
         }
+    }
+
+    /// Returns whether a value is reported as corrupt, which invites its unsafe deletion.
+    fn is_deletable(&self, broken: &Broken) -> bool {
+        self.settings.deletes_unreadable && broken.failure != ReadFailure::UnsupportedCompression
     }
 
     /// Returns the update error for an unreadable object.
     pub(super) fn unreadable_state(&self, entry: &CacheEntry) -> Status {
         match entry {
-            CacheEntry::Broken(broken) if self.settings.deletes_unreadable => Status::internal_error(what(broken)),
+            CacheEntry::Broken(broken) if self.is_deletable(broken) => Status::internal_error(what(broken)),
             _ => self.unreadable(entry),
         }
     }
@@ -43,27 +50,34 @@ impl Lister {
     /// Returns the list error that names these unreadable objects, or only the first without the
     /// AllowUnsafeMalformedObjectDeletion feature gate.
     pub fn unreadable_items(&self, entries: &[&CacheEntry]) -> Status {
-        let mut broken = entries.iter().filter_map(|entry| match entry {
+        let broken = entries.iter().filter_map(|entry| match entry {
             CacheEntry::Broken(broken) => Some(broken),
             CacheEntry::Object(_) => None,
         });
-        if !self.settings.deletes_unreadable {
-            let first = broken.next().map(|b| format!("unable to transform key {}: {}", quote(&b.key), b.error.0));
-            return Status::internal_error(first.unwrap_or_default());
-        }
-        let resource = self.group_resource();
+
+        // The list ends at the first value that is not reported as corrupt.
+        let final_error = broken.clone().take(MAX_NAMED).find(|b| !self.is_deletable(b));
+        let final_error = final_error.map(|b| format!("unable to transform key {}: {}", quote(&b.key), b.error.0));
         let mut causes: Vec<Cause> = broken
+            .take_while(|b| self.is_deletable(b))
             .take(MAX_NAMED)
             .map(|b| Cause { field: b.key.to_string(), ..Cause::new("UnexpectedServerResponse", corrupt(&b.key, b)) })
             .collect();
+        if causes.is_empty() {
+            return Status::internal_error(final_error.unwrap_or_default());
+        }
+
+        let resource = self.group_resource();
         let mut message = format!("failed to read one or more {resource} from the storage");
         let names_cause = self.settings.features.enabled(Change::ListErrorNamesCause);
         if let Some((first, others)) = causes.split_first().filter(|_| names_cause) {
             let more = if others.is_empty() { String::new() } else { format!(" (and {} more)", others.len()) };
             message = format!("{message}: {}{more}", first.message);
         }
-        // Those releases stop at the limit, and do not look whether more follow.
-        if entries.len() + usize::from(names_cause) > MAX_NAMED {
+        if let Some(error) = final_error {
+            causes.push(Cause::new("UnexpectedServerResponse", error));
+        } else if entries.len() + usize::from(names_cause) > MAX_NAMED {
+            // Releases that name a cause stop at the limit, and do not look whether more follow.
             causes.push(Cause::new("FieldValueTooMany", "too many errors, the list is truncated"));
         }
         Status::new(500, reason::STORE_READ_ERROR, message).with_details(Details {
@@ -86,11 +100,14 @@ impl Lister {
         key.get(below..).unwrap_or(key)
     }
 
-    /// Rejects with 422 unless the object `name` exists and is unreadable.
+    /// Rejects with 422 unless the object `name` exists and is unreadable, and with 500 if another server may read it.
     async fn unreadable_entry(&self, namespace: &str, name: &str) -> Result<CacheEntry, Status> {
         let (key, by_storage) =
             (self.key(namespace, name), self.settings.features.enabled(Change::UnsafeDeletionInStorage));
         match self.entry(&key, ReadAt::Latest).await? {
+            Some(CacheEntry::Broken(broken)) if broken.failure == ReadFailure::UnsupportedCompression => {
+                Err(Status::internal_error(&broken.error.0))
+            }
             Some(entry @ CacheEntry::Broken(_)) => Ok(entry),
             None if by_storage => Err(Status::not_found(&self.group_resource(), name)),
             Some(_) if by_storage => {
@@ -140,9 +157,10 @@ fn corrupt(key: &str, broken: &Broken) -> String {
 
 /// Describes which step failed and why.
 fn what(broken: &Broken) -> String {
-    let (step, revision) = match broken.encrypted {
-        true => ("data from the storage is not transformable", 0),
-        false => ("object not decodable", broken.revision),
+    let (step, revision) = if broken.failure == ReadFailure::Decoding {
+        ("object not decodable", broken.revision)
+    } else {
+        ("data from the storage is not transformable", 0)
     };
     format!("{step} revision={revision}: {}", broken.error.0)
 }

@@ -24,7 +24,7 @@ use super::{
     window::{BATCH_BYTES, Scope},
     writer::Shared,
 };
-use crate::{Epoch, Error, Event, Range, Revision, Sink, Store};
+use crate::{Epoch, Error, Event, Range, Revision, Sink, Store, compressed::unpacked_size};
 
 /// How often the store is asked whether the history is complete.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
@@ -302,8 +302,8 @@ impl Replay {
 
 /// Estimates the bytes that an event takes in a chunk: both versions of its object, and one frame.
 fn memory_of(event: &Event) -> usize {
-    let previous = event.previous.as_ref().map_or(0, |previous| previous.value.len());
-    previous + event.value.as_ref().map_or(previous, |value| 2 * value.len())
+    let previous = event.previous.as_ref().map_or(0, |previous| unpacked_size(&previous.value));
+    previous + event.value.as_ref().map_or(previous, |value| 2 * unpacked_size(value))
 }
 
 impl Sink for Replay {

@@ -15,7 +15,7 @@ use super::{
     reflector::decode,
     snapshot::{Snapshot, Tree},
 };
-use crate::{Epoch, Error, KeyValue, Range, Revision};
+use crate::{Epoch, Error, KeyValue, Range, RangeResult, Revision, compressed::unpacked_size};
 
 /// The most stored bytes in a part. Parts aim for half of it, since etcd sends a larger one in vain.
 const MAX_PART_BYTES: usize = 8 << 20;
@@ -104,6 +104,20 @@ fn keys_per_part(keys: usize, bytes: usize) -> usize {
     (MAX_PART_BYTES / 2 / (bytes / keys.max(1)).max(1)).max(1)
 }
 
+/// Ends a part before its compressed values would add more than [`MAX_PART_BYTES`], since the store bounds only their
+/// stored size. No single value adds that much.
+fn limit_inflation(part: &mut RangeResult) {
+    let mut added = 0;
+    let excess = part.items.iter().position(|kv| {
+        added += unpacked_size(&kv.value) - kv.value.len();
+        added > MAX_PART_BYTES
+    });
+    if let Some(kept) = excess {
+        part.remaining += part.items.len() - kept;
+        part.items.truncate(kept);
+    }
+}
+
 impl Cache {
     /// Moves a listing of this cache on to its next part. Call it only while keys [remain](Listing::remaining).
     #[boxed::future]
@@ -184,8 +198,9 @@ impl Cache {
         if let Some(latencies) = &self.shared.latencies {
             latencies.lists[usize::from(self.store.streams_ranges())].observe(begun.elapsed());
         }
-        let found = found.map_err(|error| CacheError::of_past(error, asked))?;
-        let (keys, bytes) = (found.items.len(), found.items.iter().map(|kv| kv.value.len()).sum());
+        let mut found = found.map_err(|error| CacheError::of_past(error, asked))?;
+        limit_inflation(&mut found);
+        let (keys, bytes) = (found.items.len(), found.items.iter().map(|kv| unpacked_size(&kv.value)).sum());
         let revision = *scan.next.at.get_or_insert(found.revision);
         scan.remaining = found.remaining;
         if let Some(last) = found.items.last() {
@@ -246,5 +261,25 @@ impl Cache {
             tree.load(entry);
         }
         Ok(tree)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+
+    use super::*;
+    use crate::{Expect, Memory, Store, compressed::tests::pack};
+
+    #[tokio::test]
+    async fn parts_are_bounded_after_inflation() {
+        let store: Arc<dyn Store> = Memory::new();
+        let value = Bytes::from(pack(&vec![b'a'; 1 << 20]));
+        for number in 0..20 {
+            store.put(&format!("/r/{number}"), value.clone(), Expect::Absent, None).await.unwrap();
+        }
+        let mut part = store.range(Range { prefix: "/r/".into(), limit: 15, ..Range::default() }).await.unwrap();
+        limit_inflation(&mut part);
+        assert_eq!((part.items.len(), part.remaining), (8, 12));
     }
 }

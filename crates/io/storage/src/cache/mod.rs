@@ -61,7 +61,7 @@ pub use index::Term;
 pub use lineage::CacheLineage;
 pub use listing::Listing;
 pub use metrics::{FoundBy, Histogram, Initializations, Latencies, Metrics, Waits};
-pub use object::{Broken, CacheEntry, Decode, DecodeError, Decoded, Object, Previous};
+pub use object::{Broken, CacheEntry, Decode, DecodeError, Decoded, Object, Previous, ReadFailure};
 pub use packed_strings::{Fields, Labels};
 pub use reader::{Cache, CacheError, ReadAt};
 pub use snapshot::Snapshot;

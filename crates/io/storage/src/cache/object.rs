@@ -17,7 +17,10 @@ use super::{
     packed_strings::{Fields, Labels},
     text::Text,
 };
-use crate::Revision;
+use crate::{
+    Revision,
+    compressed::{self, UnpackError},
+};
 
 /// A decoder from stored bytes to served bytes. Implemented by the server, which handles schemas and encryption.
 ///
@@ -318,8 +321,33 @@ pub struct Broken {
     pub create_revision: Revision,
     /// The decoding error.
     pub error: DecodeError,
-    /// Whether the value could not even be decrypted.
-    pub encrypted: bool,
+    /// The step of reading that failed.
+    pub failure: ReadFailure,
+}
+
+/// The step at which a stored value turned out to be unreadable.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReadFailure {
+    /// It cannot be decrypted, or it is compressed and damaged.
+    Transformation,
+    /// It is intact, but compressed in a way that this server cannot read. Another server may, so it is not corrupt.
+    UnsupportedCompression,
+    /// Its plain bytes are not an object of its resource.
+    Decoding,
+}
+
+impl ReadFailure {
+    /// Finds the step for a value that its decoder has refused.
+    pub(super) fn of(value: &[u8]) -> Self {
+        if value.starts_with(crate::encrypt::ENCRYPTED) {
+            return ReadFailure::Transformation;
+        }
+        match compressed::unpack(value) {
+            Ok(_) => ReadFailure::Decoding,
+            Err(UnpackError::Checksum) => ReadFailure::Transformation,
+            Err(UnpackError::Malformed | UnpackError::UnknownAlgorithm) => ReadFailure::UnsupportedCompression,
+        }
+    }
 }
 
 /// A snapshot's entry for a key.

@@ -15,7 +15,7 @@ use super::{
     snapshot::{Snapshot, Tree},
     writer::{Phase, Shared, decode_share},
 };
-use crate::{Epoch, Error, KeyValue, Range, Store, Watch};
+use crate::{Epoch, Error, KeyValue, Range, Store, Watch, compressed::unpacked_size};
 
 const MIN_BACKOFF: Duration = Duration::from_millis(50);
 const MAX_BACKOFF: Duration = Duration::from_secs(10);
@@ -219,7 +219,7 @@ async fn read_pages(store: &dyn Store, shared: &Arc<Shared>) -> Result<Snapshot,
             _ => None,
         };
         let last = next.is_none();
-        let read: usize = found.items.iter().map(|kv| kv.value.len()).sum();
+        let read: usize = found.items.iter().map(|kv| unpacked_size(&kv.value)).sum();
         let limit = (PAGE_BYTES / read.div_ceil(found.items.len().max(1)).max(1)).max(1).min(most);
         let decoding = async {
             // A large cache must not be in memory uncompressed, even once.

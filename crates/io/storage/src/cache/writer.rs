@@ -18,7 +18,7 @@ use super::{
     compression::Backlog,
     encodings::{FormBudget, FormId},
     metrics::{Counters, Latencies},
-    object::{Broken, CacheEntry, Decode, DecodeError, Decoded, Object},
+    object::{Broken, CacheEntry, Decode, DecodeError, Decoded, Object, ReadFailure},
     past::PastSnapshots,
     snapshot::{Snapshot, Tree},
     sync::{AtomicU64, Mutex, Ordering, RwLock},
@@ -236,8 +236,8 @@ impl Shared {
             }
             Err(error) => {
                 self.counters.broken.add(1);
-                let encrypted = value.starts_with(crate::encrypt::ENCRYPTED);
-                CacheEntry::Broken(Arc::new(Broken { key, revision, create_revision, error, encrypted }))
+                let failure = ReadFailure::of(value);
+                CacheEntry::Broken(Arc::new(Broken { key, revision, create_revision, error, failure }))
             }
         }
     }

@@ -8,8 +8,8 @@ use super::{
     ENCRYPTED, Encryption, EncryptionFault, EncryptionMetrics, EncryptionRules, Loaded, advice, config, rule::Rule,
 };
 
-/// How the forms of an object begin: JSON, protobuf and CBOR.
-const OBJECT_STARTS: [&[u8]; 3] = [b"{\"", b"k8s\0", b"\xd9\xd9\xf7"];
+/// How the forms of an object begin: JSON, protobuf, CBOR, and any of them compressed.
+const OBJECT_STARTS: [&[u8]; 4] = [b"{\"", b"k8s\0", b"\xd9\xd9\xf7", crate::compressed::MAGIC];
 
 /// The local keys of an encryption configuration.
 pub struct Keyring {
@@ -120,6 +120,16 @@ mod tests {
                 assert!(is_unreadable(&right, Some(("", "pods")), &stored));
             }
         }
+    }
+
+    #[tokio::test]
+    async fn compressed_objects_are_readable() {
+        let keyring = keyring("aescbc", 1);
+        let rule = Rule::new(keyring.encryption.clone(), Rule::names("", "secrets"));
+        let compressed = crate::compressed::tests::pack(br#"{"kind":"Secret"}"#);
+        let stored = rule.encrypt(KEY, compressed.clone().into()).await.unwrap();
+        assert_eq!(keyring.test(SECRETS, KEY, &stored), Readability::Readable);
+        assert_eq!(keyring.decrypt(("", "secrets"), KEY, &stored), Some(compressed));
     }
 
     #[test]

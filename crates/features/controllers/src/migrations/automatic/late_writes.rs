@@ -13,6 +13,7 @@ use apiextensions::impact::decode_stored;
 use apimachinery::{Str, Value, fields::items, json::scan, meta::kind_of};
 use generic_server::offload;
 use registry::Lister;
+use storage::compressed::unpacked_size;
 use tokio::task::JoinSet;
 
 use crate::follow::Changes;
@@ -80,7 +81,8 @@ async fn first_late_write(lister: &Lister) -> Option<Str> {
             }
             // The cache may lag, or be unable to decode the object.
             let page = lister.stored_page(Some(entry.key().to_string()), 1).await.ok()?;
-            let stored = page.items.first().and_then(|it| offload::once(it.value.len(), || decode_stored(&it.value)));
+            let stored =
+                page.items.first().and_then(|it| offload::once(unpacked_size(&it.value), || decode_stored(&it.value)));
             if let Some(version) = stored.map(|stored| kind_of(&stored).version)
                 && version != lister.row.version
             {

@@ -11,7 +11,7 @@ use apimachinery::{
 };
 use generic_server::{offload, pipeline::client::segment};
 use registry::resource::{Converter, Resource};
-use storage::KeyValue;
+use storage::{KeyValue, compressed::unpacked_size};
 
 use super::managers;
 use crate::{
@@ -69,7 +69,7 @@ pub(super) async fn migrate(
     // This is kept across attempts, since a busy object changes more often than the search could be repeated.
     let mut moved = MovedManagers::default();
     for _ in 0..MAX_ATTEMPTS {
-        let size = value.value.len();
+        let size = unpacked_size(&value.value);
         let stored = offload::once(size, || decode_stored(&value.value));
         let stored = stored.ok_or_else(|| Failure::new(UNREADABLE))?;
         let is_old = kind_of(&stored).version != storage.version;
@@ -119,7 +119,7 @@ pub(super) async fn migrate(
 
 /// Returns what readers of a value's own version see, without the resourceVersion.
 fn read(kind: &StoredKind, value: &KeyValue) -> Result<Value, Failure> {
-    offload::once(value.value.len(), || {
+    offload::once(unpacked_size(&value.value), || {
         let json = kind.lister.served_json(value).map_err(|error| Status::unknown_error(error.0))?;
         let mut object = kind.lister.decode(&json)?;
         object.remove_at(&["metadata", "resourceVersion"]);
