@@ -1,5 +1,6 @@
 //! Service account tokens: issuance, verification, and key publication for external verifiers.
 
+mod attestations;
 mod claims;
 mod discovery;
 mod external;

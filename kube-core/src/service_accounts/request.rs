@@ -4,18 +4,23 @@ use std::sync::Arc;
 
 use apimachinery::{
     Str, Value,
+    compatibility::Change,
     meta::{FieldError, GroupKind, GroupResource, GroupVersionKind, GvkRef, Meta, TimeForm, Timestamp, status::Status},
     object,
 };
 use async_trait::async_trait;
 use generic_server::{endpoint::Endpoint, request::Request, response::Response};
-use registry::{Registry, features::FeatureGate};
+use registry::{
+    Registry,
+    features::{FeatureGate, Features},
+};
 use storage::cache::ReadAt;
 
-use super::{TokenSettings, claims::NewToken, lookup::Lookup};
+use super::{TokenSettings, attestations, claims::NewToken, lookup::Lookup};
 use crate::{
     defaults::{part, pointer},
     subresources::create_only::{CreateOnlyRequest, check_name},
+    validation::{Errors, Field},
 };
 
 const KIND: GvkRef<'static> = GvkRef::new("authentication.k8s.io", "v1", "TokenRequest");
@@ -79,7 +84,7 @@ impl TokenRequests {
         }
         let now = Timestamp::now();
         self.complete(&mut posted.document, &account, now);
-        validate(&posted.document)?;
+        validate(&posted.document, &accounts.settings().features)?;
         posted.validate(accounts, &accounts.row, &name).await?;
         let binding = self.binding(&posted.document, &account).await?;
         let seconds = self.limit(posted);
@@ -138,6 +143,12 @@ impl TokenRequests {
             }
             ("", "Secret") => ("secret", self.lookup.secrets.get_value(namespace, name).await?),
             ("", "Node") => ("node", self.lookup.nodes.get_value("", name).await?),
+            _ if attestations::is_webhook(reference)
+                && self.accounts.settings().features.enabled(Change::TokenAttestations) =>
+            {
+                let why = "feature gate APIServerWebhookAuthenticationToken is disabled";
+                return Err(Status::bad_request(format!("cannot bind token to object of type {kind} ({why})")));
+            }
             _ => return Err(Status::bad_request(format!("cannot bind token to object of type {kind}"))),
         };
         let uid = text("uid");
@@ -232,15 +243,25 @@ fn check_uid(request: &Value, account: &Value) -> Result<(), String> {
     ))
 }
 
-fn validate(request: &Value) -> Result<(), Status> {
+fn validate(request: &Value, features: &Features) -> Result<(), Status> {
+    let mut errors = Errors::with(features);
     let seconds = seconds(request);
-    let detail = match seconds {
-        ..600 => "may not specify a duration less than 10 minutes",
-        4_294_967_297.. => "may not specify a duration larger than 2^32 seconds",
-        _ => return Ok(()),
+    let out_of_bounds = match seconds {
+        ..600 => Some("may not specify a duration less than 10 minutes"),
+        4_294_967_297.. => Some("may not specify a duration larger than 2^32 seconds"),
+        _ => None,
     };
-    let error = FieldError::invalid("spec.expirationSeconds", seconds, detail);
-    Err(Status::invalid(&GroupKind::new(KIND.group, KIND.kind), "", vec![error]))
+    if let Some(detail) = out_of_bounds {
+        errors.push(FieldError::invalid("spec.expirationSeconds", seconds, detail));
+    }
+    if errors.enabled(Change::TokenAttestations) {
+        attestations::validate(&Field::root(request).at("spec"), &mut errors);
+    }
+
+    if errors.len() == 0 {
+        return Ok(());
+    }
+    Err(Status::invalid(&GroupKind::new(KIND.group, KIND.kind), "", errors.into_vec()))
 }
 
 #[cfg(test)]
@@ -251,7 +272,7 @@ mod tests {
     fn a_validity_has_bounds() {
         let check = |seconds: i64, good: bool| {
             let request = object! { "spec" => object! { "expirationSeconds" => seconds } };
-            assert_eq!(validate(&request).is_ok(), good, "{seconds}");
+            assert_eq!(validate(&request, &Features::default()).is_ok(), good, "{seconds}");
         };
         check(599, false);
         check(600, true);
