@@ -4,6 +4,7 @@ use std::collections::HashSet;
 
 use apimachinery::{
     Value,
+    compatibility::Change,
     meta::{
         BadValue, ip,
         ip::{Cidr, Family, IpRules, family},
@@ -87,7 +88,8 @@ fn policy_port(entry: &Field<'_>, errors: &mut Errors) {
     port.check_int(names::port_number, errors);
     if end.is_set() {
         if end.int_or_zero() < port.int_or_zero() {
-            end.invalid_as(port.int_or_zero(), "must be greater than or equal to `port`", errors);
+            let shown = if errors.enabled(Change::EndPortInItsError) { end } else { port };
+            end.invalid_as(shown.int_or_zero(), "must be greater than or equal to `port`", errors);
         }
         end.check_int(names::port_number, errors);
     }
