@@ -10,6 +10,7 @@ pub(crate) mod batch;
 pub(crate) mod certificates;
 pub(crate) mod coordination;
 pub(crate) mod core;
+mod delegation;
 pub(crate) mod discovery;
 pub(crate) mod events;
 pub(crate) mod flowcontrol;
@@ -24,6 +25,7 @@ pub(crate) mod storage;
 pub(crate) mod storagemigration;
 
 pub use batch::schedule::CronSchedule;
+pub use delegation::DELEGATION_ANNOTATIONS;
 use registry::resource::Resource;
 
 /// Returns the rows of all built-in groups except apiextensions.k8s.io and apiregistration.k8s.io, which have their own

@@ -7,7 +7,10 @@ use apimachinery::meta::BadValue;
 use registry::{features::FeatureGate, resource::WriteContext};
 
 use super::indexes;
-use crate::validation::{Errors, Field, Go, Member, shown};
+use crate::{
+    groups::delegation::{self, DELEGATION_ANNOTATIONS},
+    validation::{Errors, Field, Go, Member, shown},
+};
 
 const UNCOUNTED: &[Member] = &[Member("Succeeded", "succeeded", Go::Plain), Member("Failed", "failed", Go::Plain)];
 
@@ -75,6 +78,7 @@ impl Update<'_> {
 
 /// Validates a job's status.
 pub(super) fn job(_cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
+    delegation::unchanged(new, old, &DELEGATION_ANNOTATIONS, errors);
     let (spec, status, old) = (new.at("spec"), new.at("status"), old.at("status"));
     let (now, before) = (Standing::of(&status), Standing::of(&old));
     let update = Update { spec: &spec, status: &status, old: &old, now, before };

@@ -2,6 +2,7 @@
 
 use apimachinery::{
     Value,
+    compatibility::Change,
     meta::{BadValue, FieldError, domains::domain_prefixed_path, names},
 };
 use registry::{features::FeatureGate, resource::WriteContext};
@@ -9,9 +10,12 @@ use registry::{features::FeatureGate, resource::WriteContext};
 use super::{failure_policy, indexes, schedule};
 use crate::{
     defaults::is_empty,
-    groups::core::pods::{
-        template::template,
-        validation::internal::{shown_spec, shown_template},
+    groups::{
+        core::pods::{
+            template::template,
+            validation::internal::{shown_spec, shown_template},
+        },
+        delegation::{self, DELEGATION_ANNOTATIONS},
     },
     validation::{Errors, Field, Go, MISMATCH, Member, selects, shown},
 };
@@ -43,6 +47,13 @@ fn whole_job(job: &Field<'_>, old: Option<&Field<'_>>, errors: &mut Errors) {
         .is_none_or(|old| had(old, "batch.kubernetes.io/job-name") && had(old, "batch.kubernetes.io/controller-uid"));
     generated_selector(job, prefixed, errors);
     job_spec(&spec, old.map(|old| old.at("spec")).as_ref(), errors);
+    delegation::not_self_scheduled(job, old, errors);
+    delegation::complete(job, old, errors);
+    name_fits_indexes(job, errors);
+}
+
+fn name_fits_indexes(job: &Field<'_>, errors: &mut Errors) {
+    let spec = job.at("spec");
     let completions = spec.at("completions").int_or_zero();
     if is_indexed(&spec) && completions > 0 {
         let metadata = job.at("metadata");
@@ -257,10 +268,12 @@ fn restart_policy(spec: &Field<'_>, errors: &mut Errors) {
     }
 }
 
-/// Validates an update's new object on its own. Upstream validates the whole job and then its spec again, and clients
-/// see both sets of errors.
+/// Validates an update's new object on its own. Older releases validate the whole job and then its spec again, and
+/// clients see both sets of errors.
 pub(super) fn job_again(_cx: &Cx<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
-    whole_job(new, Some(old), errors);
+    if !errors.enabled(Change::JobUpdateValidatedOnce) {
+        whole_job(new, Some(old), errors);
+    }
 }
 
 pub(super) fn job_update(_cx: &Cx<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
@@ -284,6 +297,11 @@ pub(super) fn job_update(_cx: &Cx<'_>, new: &Field<'_>, old: &Field<'_>, errors:
         success.invalid_as(text, IMMUTABLE, errors);
     }
     super::scheduling::change(&spec.at("scheduling"), &old_spec.at("scheduling"), errors);
+    delegation::not_self_scheduled(new, Some(old), errors);
+    delegation::unchanged(new, old, &DELEGATION_ANNOTATIONS, errors);
+    if errors.enabled(Change::JobUpdateValidatedOnce) {
+        name_fits_indexes(new, errors);
+    }
 }
 
 const IMMUTABLE: &str = "field is immutable";
@@ -394,7 +412,7 @@ fn cron_job_spec(spec: &Field<'_>, old: Option<&Field<'_>>, errors: &mut Errors)
     spec.at("concurrencyPolicy").required_one_of(&["Allow", "Forbid", "Replace"], errors);
     let job = spec.at("jobTemplate");
     let old_job = old.map(|old| old.at("jobTemplate"));
-    job_template(&job.at("spec"), old_job.as_ref().map(|job| job.at("spec")).as_ref(), errors);
+    job_template(&job, old_job.as_ref(), errors);
     spec.none_negative(&["successfulJobsHistoryLimit", "failedJobsHistoryLimit"], errors);
 }
 
@@ -440,8 +458,11 @@ fn time_zone(zone: &Field<'_>, errors: &mut Errors) {
 }
 
 /// Validates a job template. The selector is generated when a job is created.
-fn job_template(spec: &Field<'_>, old: Option<&Field<'_>>, errors: &mut Errors) {
-    job_spec_but_selector(spec, old, errors);
+fn job_template(job: &Field<'_>, old: Option<&Field<'_>>, errors: &mut Errors) {
+    let spec = job.at("spec");
+    job_spec_but_selector(&spec, old.map(|old| old.at("spec")).as_ref(), errors);
+    delegation::not_self_scheduled(job, old, errors);
+    delegation::complete(job, old, errors);
     let selector = spec.at("selector");
     if selector.is_set() {
         selector.invalid_selector("`selector` will be auto-generated", errors);

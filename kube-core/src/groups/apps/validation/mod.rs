@@ -11,7 +11,10 @@ pub(super) use stateful_set::{stateful_set, stateful_set_update};
 pub(super) use status::{daemon_set_status, deployment_status, replica_set_status, stateful_set_status};
 
 use crate::{
-    groups::core::pods::template::{is_selected, lasting_template},
+    groups::{
+        core::pods::template::{is_selected, lasting_template},
+        delegation::{self, TEMPLATE_ANNOTATIONS},
+    },
     validation::{Errors, Field},
 };
 
@@ -20,10 +23,12 @@ type Cx<'a> = WriteContext<'a>;
 /// Validates a deployment.
 pub(super) fn deployment(_cx: &Cx<'_>, deployment: &Field<'_>, errors: &mut Errors) {
     deployment_spec(deployment, None, errors);
+    delegation::complete(deployment, None, errors);
 }
 
 pub(super) fn deployment_update(_cx: &Cx<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     deployment_spec(new, Some(&old.at("spec")), errors);
+    delegation::unchanged(new, old, &TEMPLATE_ANNOTATIONS, errors);
     keeps_selector(new, old, errors);
 }
 
@@ -75,9 +80,11 @@ fn keeps_selector(new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
 /// Validates a replica set.
 pub(super) fn replica_set(_cx: &Cx<'_>, set: &Field<'_>, errors: &mut Errors) {
     replica_set_spec(&set.at("spec"), None, errors);
+    delegation::complete(set, None, errors);
 }
 
 pub(super) fn replica_set_update(_cx: &Cx<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
+    delegation::unchanged(new, old, &TEMPLATE_ANNOTATIONS, errors);
     replica_set_spec(&new.at("spec"), Some(&old.at("spec")), errors);
     keeps_selector(new, old, errors);
 }

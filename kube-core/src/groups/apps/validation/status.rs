@@ -1,11 +1,15 @@
 //! Validates the counts in the status of workloads.
 
 use super::Cx;
-use crate::validation::{Errors, Field};
+use crate::{
+    groups::delegation::{self, TEMPLATE_ANNOTATIONS},
+    validation::{Errors, Field},
+};
 
 const OVER_REPLICAS: &str = "cannot be greater than status.replicas";
 
 pub(crate) fn deployment_status(_cx: &Cx<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
+    delegation::unchanged(new, old, &TEMPLATE_ANNOTATIONS, errors);
     let status = new.at("status");
     let counts = [
         "observedGeneration",
@@ -42,7 +46,8 @@ fn collisions_grow(new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     }
 }
 
-pub(crate) fn replica_set_status(_cx: &Cx<'_>, new: &Field<'_>, _old: &Field<'_>, errors: &mut Errors) {
+pub(crate) fn replica_set_status(_cx: &Cx<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
+    delegation::unchanged(new, old, &TEMPLATE_ANNOTATIONS, errors);
     let status = new.at("status");
     let counts = [
         "replicas",
