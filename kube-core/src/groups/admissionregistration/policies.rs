@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use admission::{Compiler, ExpectedType};
-use apimachinery::{go_text, jsonpath::JsonPath, meta::names};
+use apimachinery::{compatibility::Change, go_text, jsonpath::JsonPath, meta::names};
 use cel::StoredExpressions;
 use registry::resource::WriteContext;
 
@@ -250,8 +250,11 @@ fn mutation(mutation: &Field<'_>, compiler: &mut Compiler, errors: &mut Errors) 
 }
 
 pub(super) fn validating_binding(_cx: &Cx<'_>, binding: &Field<'_>, errors: &mut Errors) {
-    any_binding(binding, errors);
     let spec = binding.at("spec");
+    if !errors.enabled(Change::DeclaredRulesAlone) {
+        spec.at("policyName").is_given(errors);
+    }
+    any_binding(binding, errors);
     let actions = spec.at("validationActions");
     let mut seen = HashSet::new();
     for (i, action) in actions.items().iter().enumerate() {
@@ -266,14 +269,15 @@ pub(super) fn validating_binding(_cx: &Cx<'_>, binding: &Field<'_>, errors: &mut
                       response and headers serves no purpose)";
         actions.invalid(detail, errors);
     }
-    if seen.is_empty() {
+    if seen.is_empty() && !errors.enabled(Change::DeclaredRulesAlone) {
         actions.required("at least one validation action is required", errors);
     }
 }
 
 pub(super) fn mutating_binding(_cx: &Cx<'_>, binding: &Field<'_>, errors: &mut Errors) {
-    any_binding(binding, errors);
     let spec = binding.at("spec");
+    spec.at("policyName").is_given(errors);
+    any_binding(binding, errors);
     let matches = spec.at("matchResources");
     mutable_operations(&matches.at("resourceRules"), errors);
 }
@@ -282,7 +286,7 @@ pub(super) fn mutating_binding(_cx: &Cx<'_>, binding: &Field<'_>, errors: &mut E
 fn any_binding(binding: &Field<'_>, errors: &mut Errors) {
     let spec = binding.at("spec");
     let name = spec.at("policyName");
-    if name.is_given(errors) {
+    if !name.is_empty() {
         name.check(names::dns1123_subdomain, errors);
     }
     param_ref(&spec.at("paramRef"), errors);

@@ -401,7 +401,10 @@ pub(super) fn cron_job_update(_cx: &Cx<'_>, new: &Field<'_>, old: &Field<'_>, er
 
 fn cron_job_spec(spec: &Field<'_>, old: Option<&Field<'_>>, errors: &mut Errors) {
     let (when, zone) = (spec.at("schedule"), spec.at("timeZone"));
-    if when.is_given(errors) {
+    if !errors.enabled(Change::DeclaredRulesAlone) {
+        when.is_given(errors);
+    }
+    if !when.is_empty() {
         let had_zone = old.is_some_and(|old| old.at("schedule").text().contains("TZ"));
         schedule_format(&when, &zone, had_zone, errors);
     }

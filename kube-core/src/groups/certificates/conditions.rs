@@ -1,6 +1,6 @@
 //! Validates CertificateSigningRequest conditions. Approval and denial are mutually exclusive and final.
 
-use apimachinery::Value;
+use apimachinery::{Value, compatibility::Change};
 
 use crate::validation::{Errors, Field, Seen};
 
@@ -19,7 +19,7 @@ fn has(conditions: &[Value], wanted: &str) -> bool {
 /// Validates conditions, tolerating problems that the old ones already had.
 pub(super) fn validate(conditions: &Field<'_>, old: &[Value], errors: &mut Errors) {
     let nameless = has(old, "");
-    let undecided = has(old, APPROVED) && has(old, DENIED);
+    let checks_exclusion = !(errors.enabled(Change::DeclaredRulesAlone) || (has(old, APPROVED) && has(old, DENIED)));
     let mut old_kinds = Seen::default();
     let repeated = !old.iter().all(|condition| old_kinds.insert(kind(condition)));
     let mut kinds = Seen::default();
@@ -39,7 +39,7 @@ pub(super) fn validate(conditions: &Field<'_>, old: &[Value], errors: &mut Error
             DENIED => Some(APPROVED),
             _ => None,
         };
-        if !undecided && opposite.is_some_and(|opposite| kinds.contains(opposite)) {
+        if checks_exclusion && opposite.is_some_and(|opposite| kinds.contains(opposite)) {
             conditions.invalid_as(name, "Approved and Denied conditions are mutually exclusive", errors);
         }
         if !kinds.insert(name) && !repeated {

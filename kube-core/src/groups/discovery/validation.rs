@@ -4,6 +4,7 @@ use std::collections::HashSet;
 
 use apimachinery::{
     Value,
+    compatibility::Change,
     meta::{
         FieldError, domains, ip,
         ip::{Family, IpRules, family, parse_sloppy},
@@ -28,7 +29,9 @@ pub(super) fn slice(_cx: &WriteContext<'_>, slice: &Field<'_>, errors: &mut Erro
 /// Validates a whole slice. Unchanged endpoints were already accepted and are skipped.
 fn whole(slice: &Field<'_>, old: Option<&Field<'_>>, errors: &mut Errors) {
     let kind = slice.at("addressType");
-    kind.required_one_of(&["FQDN", "IPv4", "IPv6"], errors);
+    if !errors.enabled(Change::DeclaredRulesAlone) {
+        kind.required_one_of(&["FQDN", "IPv4", "IPv6"], errors);
+    }
     let all = slice.at("ports");
     if is_short(&all, MAX_PORTS, errors) {
         ports(&all, errors);
@@ -43,7 +46,9 @@ fn whole(slice: &Field<'_>, old: Option<&Field<'_>>, errors: &mut Errors) {
 /// Validates a slice update.
 pub(super) fn update(_cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     whole(new, Some(old), errors);
-    new.at("addressType").immutable(&old.at("addressType"), errors);
+    if !errors.enabled(Change::DeclaredRulesAlone) {
+        new.at("addressType").immutable(&old.at("addressType"), errors);
+    }
 }
 
 /// Returns whether the list is short enough to validate, and reports it if not.
@@ -56,9 +61,10 @@ fn is_short(list: &Field<'_>, most: usize, errors: &mut Errors) -> bool {
 
 fn endpoint(endpoint: &Field<'_>, kind: &str, errors: &mut Errors) {
     let all = endpoint.at("addresses");
-    if all.is_empty() {
-        all.required("must contain at least 1 address", errors);
-    } else {
+    if !errors.enabled(Change::DeclaredRulesAlone) {
+        if all.is_empty() {
+            all.required("must contain at least 1 address", errors);
+        }
         is_short(&all, MAX_ADDRESSES, errors);
     }
     all.each(|address| match kind {

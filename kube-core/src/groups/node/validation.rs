@@ -2,6 +2,7 @@
 
 use apimachinery::{
     Value,
+    compatibility::Change,
     meta::{FieldError, names},
 };
 use registry::resource::WriteContext;
@@ -23,7 +24,9 @@ const TOLERATION: &[Member] = &[
 ];
 
 pub(super) fn class(_cx: &WriteContext<'_>, class: &Field<'_>, errors: &mut Errors) {
-    class.at("handler").check_given(names::dns1123_label, errors);
+    if !errors.enabled(Change::DeclaredRulesAlone) {
+        class.at("handler").check_given(names::dns1123_label, errors);
+    }
     let overhead = class.at("overhead");
     class_overhead(&overhead, overhead.at("podFixed").value(), errors);
     let scheduling = class.at("scheduling");
@@ -41,7 +44,9 @@ pub(super) fn class(_cx: &WriteContext<'_>, class: &Field<'_>, errors: &mut Erro
 }
 
 pub(super) fn class_update(_cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
-    new.at("handler").immutable(&old.at("handler"), errors);
+    if !errors.enabled(Change::DeclaredRulesAlone) {
+        new.at("handler").immutable(&old.at("handler"), errors);
+    }
 }
 
 /// Warns of deprecated node labels.

@@ -39,7 +39,7 @@ pub(super) fn cluster_role(_cx: &Cx<'_>, role: &Field<'_>, errors: &mut Errors) 
 fn policy_rule(rule: &Field<'_>, namespaced: bool, errors: &mut Errors) {
     let parts = ["verbs", "nonResourceURLs", "apiGroups", "resources", "resourceNames"];
     let [verbs, urls, groups, resources, names] = parts.map(|part| rule.at(part));
-    if verbs.is_empty() {
+    if verbs.is_empty() && !errors.enabled(Change::DeclaredRulesAlone) {
         verbs.required("verbs must contain at least one value", errors);
     }
     if !urls.is_empty() {

@@ -30,6 +30,9 @@ const ONE_SOURCE: &str = "must specify exactly one of inlineVolumeSpec and persi
 
 /// Validates a storage class.
 pub(super) fn class(_cx: &WriteContext<'_>, class: &Field<'_>, errors: &mut Errors) {
+    if !errors.enabled(Change::DeclaredRulesAlone) {
+        class.at("provisioner").is_given(errors);
+    }
     provisioner(&class.at("provisioner"), errors);
     parameters(&class.at("parameters"), false, errors);
     let policy = class.at("reclaimPolicy");
@@ -81,7 +84,7 @@ fn requirement(requirement: &Value) -> (String, BTreeSet<String>) {
 
 /// Validates a provisioner name, ignoring case.
 fn provisioner(provisioner: &Field<'_>, errors: &mut Errors) {
-    if provisioner.is_given(errors) {
+    if !provisioner.is_empty() {
         let name = to_lower(provisioner.text());
         for message in names::qualified_name(&name) {
             provisioner.invalid_as(name.as_str(), message, errors);
@@ -111,6 +114,9 @@ fn parameters(parameters: &Field<'_>, needed: bool, errors: &mut Errors) {
 
 /// Validates a storage class update.
 pub(super) fn class_update(_cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
+    if errors.enabled(Change::DeclaredRulesAlone) {
+        return;
+    }
     for member in ["parameters", "provisioner", "reclaimPolicy", "volumeBindingMode"] {
         new.at(member).immutable(&old.at(member), errors);
     }
@@ -322,6 +328,7 @@ pub(super) fn capacity_update(_cx: &WriteContext<'_>, new: &Field<'_>, old: &Fie
 
 /// Validates a volume attributes class.
 pub(super) fn attributes(_cx: &WriteContext<'_>, class: &Field<'_>, errors: &mut Errors) {
+    class.at("driverName").is_given(errors);
     provisioner(&class.at("driverName"), errors);
     parameters(&class.at("parameters"), true, errors);
 }
