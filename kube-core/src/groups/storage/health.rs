@@ -1,6 +1,9 @@
 //! Validates a CSINode's status: the health of each driver's storage on the node.
 
-use apimachinery::meta::{field_error::FieldError, names};
+use apimachinery::{
+    compatibility::Change,
+    meta::{field_error::FieldError, names},
+};
 use registry::resource::WriteContext;
 
 use crate::{
@@ -32,7 +35,12 @@ pub(super) fn status(_cx: &WriteContext<'_>, new: &Field<'_>, _old: &Field<'_>, 
 }
 
 fn condition(condition: &Field<'_>, errors: &mut Errors) {
-    condition.at("status").one_of(&["StorageDegraded", "StorageUnreachable"], errors);
+    if errors.enabled(Change::MoreStorageHealthStates) {
+        let states = ["StorageDegraded", "StorageHealthUnknown", "StorageHealthy", "StorageUnreachable"];
+        condition.at("status").required_one_of(&states, errors);
+    } else {
+        condition.at("status").one_of(&["StorageDegraded", "StorageUnreachable"], errors);
+    }
     condition.at("reason").check_given(names::condition_reason, errors);
     for (text, most) in [(condition.at("reason"), MAX_REASON), (condition.at("message"), MAX_MESSAGE)] {
         if text.text().len() > most {

@@ -130,9 +130,11 @@ pub(super) fn driver(_cx: &WriteContext<'_>, driver: &Field<'_>, errors: &mut Er
             spec.at(shown).required("", errors);
         }
     };
-    for (member, shown) in
-        [("attachRequired", ATTACH), ("podInfoOnMount", "podInfoOnMount"), ("storageCapacity", "storageCapacity")]
-    {
+    for (member, shown) in [
+        ("attachRequired", attach_name(errors)),
+        ("podInfoOnMount", "podInfoOnMount"),
+        ("storageCapacity", "storageCapacity"),
+    ] {
         needed(member, shown, errors);
     }
     spec.at("fsGroupPolicy").some_one_of(&["File", "None", "ReadWriteOnceWithFSType"], errors);
@@ -155,8 +157,10 @@ pub(super) fn driver(_cx: &WriteContext<'_>, driver: &Field<'_>, errors: &mut Er
     }
 }
 
-/// Upstream's name for the path of `attachRequired`.
-const ATTACH: &str = "attachedRequired";
+/// Returns the name of `attachRequired` in errors, which upstream used to misspell.
+fn attach_name(errors: &Errors) -> &'static str {
+    if errors.enabled(Change::AttachRequiredNamed) { "attachRequired" } else { "attachedRequired" }
+}
 
 fn token_requests(requests: &Field<'_>, errors: &mut Errors) {
     let mut seen = Seen::default();
@@ -179,7 +183,7 @@ fn token_requests(requests: &Field<'_>, errors: &mut Errors) {
 pub(super) fn driver_update(cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     driver(cx, new, errors);
     let (spec, before) = (new.at("spec"), old.at("spec"));
-    let attach = spec.at(ATTACH);
+    let attach = spec.at(attach_name(errors));
     attach.with(spec.at("attachRequired").value()).immutable(&before.at("attachRequired"), errors);
     spec.at("volumeLifecycleModes").immutable(&before.at("volumeLifecycleModes"), errors);
 }
@@ -309,7 +313,11 @@ pub(super) fn capacity(_cx: &WriteContext<'_>, capacity: &Field<'_>, errors: &mu
 fn whole_capacity(capacity: &Field<'_>, old: Option<&Field<'_>>, errors: &mut Errors) {
     let old_topology = old.map(|old| old.at("nodeTopology"));
     capacity.at("nodeTopology").label_selector_as_before(old_topology.as_ref(), errors);
-    capacity.at("storageClassName").check(names::dns1123_subdomain, errors);
+    if errors.enabled(Change::RequiredCapacityClass) {
+        capacity.at("storageClassName").check_given(names::dns1123_subdomain, errors);
+    } else {
+        capacity.at("storageClassName").check(names::dns1123_subdomain, errors);
+    }
     let amount = capacity.at("capacity");
     if amount.quantity().sign() < 0 {
         amount.invalid_as(amount.quantity_text(), "must be greater than or equal to 0", errors);
