@@ -23,21 +23,27 @@ use x509::{CertificateRequest, KeyKind, SubjectKey};
 use super::{permission::may, pod_request_status};
 use crate::{
     groups::core::pods::validation::{internal::shown, signers},
-    strategy::{Rules, restore_metadata},
+    strategy::Rules,
     validation::{Errors, Field},
 };
 
 /// The rules for pod certificate requests. As upstream, a manager used to own the status that it sent to the main
-/// resource, which ignores it.
+/// resource, and the metadata that it sent to the status, although both are ignored.
 pub(super) const RULES: Rules =
     Rules { resets: &[("", &[])], ..RESETTING }.when(Feature::Change(Change::ResetPodCertificateStatus), &RESETTING);
 const RESETTING: Rules = Rules::STATUS
     .conditional()
-    .status_update(|_, new, old| restore_metadata(new, old))
+    .status_alone()
+    .create(|cx, request| {
+        // The spec is immutable, so the generation never advances.
+        if cx.features.enabled(Change::CertificateGenerations) {
+            request.set(&["metadata", "generation"], 1);
+        }
+    })
     .validate(|_, new, errors| validate(new, errors))
     .validate_update(|_, new, old, errors| {
         let (spec, before) = (new.at("spec"), old.at("spec"));
-        if !spec.same(&before) {
+        if !without_empty_bytes(&spec).semantic_eq(&without_empty_bytes(&before)) {
             spec.invalid_as(shown("PodCertificateRequestSpec", spec.value()), "field is immutable", errors);
         }
     })
@@ -45,6 +51,17 @@ const RESETTING: Rules = Rules::STATUS
 
 const HOUR: i64 = 3600;
 const MAX_KEY: usize = 10 * 1024;
+
+/// Returns a spec without its empty byte strings, which Go compares like absent ones.
+fn without_empty_bytes(spec: &Field<'_>) -> Value {
+    let mut bare = spec.value().clone();
+    for member in ["stubPKCS10Request", "pkixPublicKey", "proofOfPossession"] {
+        if spec.at(member).is_empty() {
+            bare.remove_at(&[member]);
+        }
+    }
+    bare
+}
 
 fn validate(request: &Field<'_>, errors: &mut Errors) {
     let spec = request.at("spec");
@@ -108,7 +125,10 @@ fn stub_request(stub: &Field<'_>, errors: &mut Errors) {
     let Some(key) = SubjectKey::of_request(&request) else {
         return omitted(stub, "must be a valid PKCS#10 CSR", errors);
     };
-    if let Some((shown, why)) = unfit(key.kind(), "elliptic public keys must use curve P256, P384, or P521") {
+    if matches!(key.kind(), KeyKind::Other) && errors.enabled(Change::MLDSAInKeyTypeError) {
+        // Differs: upstream accepts ML-DSA keys here, and this server knows none.
+        omitted(stub, "unknown public key type; supported types are Ed25519, ECDSA, RSA, and ML-DSA", errors);
+    } else if let Some((shown, why)) = unfit(key.kind(), "elliptic public keys must use curve P256, P384, or P521") {
         stub.invalid_as(shown, why, errors);
     } else if request.check_signature().is_err() {
         omitted(stub, "invalid signature", errors);

@@ -3,6 +3,7 @@
 use apimachinery::{
     Value,
     codec::pem,
+    compatibility::Change,
     meta::{
         TimeForm, Timestamp,
         field_error::{BadValue, FieldError},
@@ -27,7 +28,7 @@ const SKEW: i64 = 5 * 60;
 /// Validates a status update.
 pub(super) fn validate(new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     let (status, before) = (new.at("status"), old.at("status"));
-    let mut found = Errors::default();
+    let mut found = errors.afresh();
     conditions(&status.at("conditions"), &mut found);
     let found = found.into_vec();
     if !found.is_empty() {
@@ -60,12 +61,13 @@ fn omitted(field: &Field<'_>, why: &str, errors: &mut Errors) {
     field.invalid_as(BadValue::Omitted, why, errors);
 }
 
-/// Validates that there is at most one condition, true and of one of the three types. Upstream's paths have a dot
-/// before the index.
+/// Validates that there is at most one condition, true and of one of the three types. Upstream's paths used to have
+/// a dot before the index.
 fn conditions(conditions: &Field<'_>, errors: &mut Errors) {
+    let dot = if errors.enabled(Change::IndexedPodCertificateConditions) { "" } else { "." };
     let mut known = 0;
     for (i, condition) in conditions.items().iter().enumerate() {
-        let at = |member: &str| format!("status.conditions.[{i}].{member}");
+        let at = |member: &str| format!("status.conditions{dot}[{i}].{member}");
         let (kind, status) = (condition.str_at(&["type"]).unwrap_or(""), condition.str_at(&["status"]).unwrap_or(""));
         if !STATES.contains(&kind) {
             errors.push(FieldError::not_supported(at("type"), kind, STATES));

@@ -6,6 +6,7 @@ use std::collections::HashMap;
 use apimachinery::{
     Map, Value,
     codec::base64,
+    compatibility::Change,
     meta::{TimeForm, Timestamp, names},
     object,
 };
@@ -31,6 +32,8 @@ pub(super) const SIGNING_REQUESTS: Rules = Rules {
         let through = match cx.subresource {
             "status" => Through::Status,
             "approval" => Through::Approval,
+            // Such an update keeps the old spec and status, so only its metadata can be invalid.
+            _ if errors.enabled(Change::PlainSigningRequestUpdate) => return,
             _ => Through::Itself,
         };
         validate_update(new, old, through, errors);

@@ -4,19 +4,25 @@ use std::collections::HashMap;
 
 use apimachinery::{
     codec::{pem, pem::Block},
+    compatibility::Change,
     meta::{field_error::FieldError, names},
 };
-use registry::printer::{Doc, NAME, NONE, Table, name, text, text_or};
+use registry::{
+    features::Feature,
+    printer::{Doc, NAME, NONE, Table, name, text, text_or},
+};
 use x509::Certificate;
 
 use crate::{
     groups::core::pods::validation::signers::signer_name,
-    strategy::Rules,
+    strategy::{Rules, SPEC},
     validation::{Errors, Field},
 };
 
 /// The rules for cluster trust bundles.
-pub(super) const RULES: Rules = Rules::PLAIN
+pub(super) const RULES: Rules = UNCOUNTED.when(Feature::Change(Change::CertificateGenerations), &COUNTED);
+const COUNTED: Rules = UNCOUNTED.counts(SPEC);
+const UNCOUNTED: Rules = Rules::PLAIN
     .conditional()
     .names(names::any_name)
     .validate(|_, bundle, errors| validate(bundle, true, errors))
