@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use apimachinery::{
     Str, Value,
+    compatibility::Change,
     fields::strings,
     meta::{GroupKind, GvrRef, status::Status},
     object,
@@ -19,7 +20,7 @@ use super::{
 };
 use crate::{
     review::{Judge, Review, complete_status},
-    validation::Errors,
+    validation::{Errors, declared::Declared},
 };
 
 /// The subject of an access review.
@@ -52,9 +53,21 @@ impl Judge for AccessReview {
                 review.object.remove_at(&["spec", "resourceAttributes", member]);
             }
         }
+        // The gate ConditionalAuthorization, which keeps these options, cannot be enabled.
+        review.object.remove_at(&["spec", "authorizationOptions"]);
+        let is_versioned = self.features.enabled(Change::VersionedAccessReviews);
+        if is_versioned {
+            review.object.set(&["status"], object! { "allowed" => false });
+        }
+
         let mut errors = Errors::with(&self.features);
         validate(&review.object, self.subject, review.namespace, &mut errors);
         if errors.len() > 0 {
+            // The declared rules only reword what the hand-written ones find, so a valid review does not pay for them.
+            if is_versioned {
+                let definition = format!("authorization.v1.{}", review.row.kind);
+                Declared::of(&definition, self.features.release()).check(&review.object, None, &mut errors);
+            }
             return Err(Status::invalid(&GroupKind::new(review.row.group.clone(), ""), "", errors.into_vec()));
         }
         review.admit().await?;

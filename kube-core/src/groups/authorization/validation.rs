@@ -15,10 +15,14 @@ pub(super) fn validate(review: &Value, subject: ReviewSubject, namespace: &str, 
     let (resource, other) = (spec.at("resourceAttributes"), spec.at("nonResourceAttributes"));
     const ONE: &str = "exactly one of nonResourceAttributes or resourceAttributes must be specified";
     match (resource.is_set(), other.is_set(), errors.enabled(Change::DeclarativeWording)) {
-        (true, true, true) => spec.invalid_as(shown_path(&other), ONE, errors),
+        (true, true, true) => spec.invalid_as(shown_path(&other, errors), ONE, errors),
         (false, false, true) => spec.invalid_as(Value::Null, ONE, errors),
         (true, true, false) => {
-            other.invalid_as(shown_path(&other), "cannot be specified in combination with resourceAttributes", errors);
+            other.invalid_as(
+                shown_path(&other, errors),
+                "cannot be specified in combination with resourceAttributes",
+                errors,
+            );
         }
         (false, false, false) => resource.invalid(ONE, errors),
         _ => {}
@@ -35,12 +39,15 @@ pub(super) fn validate(review: &Value, subject: ReviewSubject, namespace: &str, 
         asked.invalid_as(asked.text(), "must match metadata.namespace", errors);
     }
     if local && other.is_set() {
-        other.invalid_as(shown_path(&other), "disallowed on this kind of request", errors);
+        other.invalid_as(shown_path(&other, errors), "disallowed on this kind of request", errors);
     }
 }
 
 /// Returns a path and verb under the field names that upstream shows in errors.
-fn shown_path(attributes: &Field<'_>) -> Value {
+fn shown_path(attributes: &Field<'_>, errors: &Errors) -> Value {
+    if errors.enabled(Change::VersionedAccessReviews) {
+        return attributes.value().clone();
+    }
     object! { "Path" => attributes.at("path").text(), "Verb" => attributes.at("verb").text() }
 }
 
