@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use apimachinery::{Str, Value, meta::ip::Family, object};
+use apimachinery::{Str, Value, compatibility::Change, meta::ip::Family, object};
 
 use super::{
     CONTROLLER, MAX_ENDPOINTS,
@@ -216,6 +216,8 @@ fn keep_one(service: &Service, family: Family, plan: &mut Plan) {
             && slice.ports().is_empty()
             && slice.address_type() == placeholder.address_type()
             && slice.meta().labels() == placeholder.meta().labels()
+            // The garbage collector would delete the placeholder of an earlier Service of this name.
+            && (is_owned(slice, service) || !Change::OwnedPlaceholderSlice.applies())
     };
     match plan.delete.as_slice() {
         [only] if is_placeholder(only) => plan.unchanged.append(&mut plan.delete),
