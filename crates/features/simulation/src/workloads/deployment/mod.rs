@@ -5,10 +5,12 @@ mod status;
 
 use apimachinery::{
     Value, array,
+    compatibility::Change,
     meta::{LabelSelector, Meta, status::Status},
     object,
 };
 use controllers::framework::objects::Key;
+use kube_core::groups::DELEGATION_ANNOTATIONS;
 use plan::{Size, Strategy};
 use status::Report;
 
@@ -56,7 +58,7 @@ pub(super) async fn sync(owner: &mut Owner) -> Result<(), Status> {
     let (strategy, report) = (Strategy::of(&owner.object), Report::new(&owner.object, owner.now));
     let mut rollout = Rollout { owner, strategy, sets, new, report };
     let outcome = rollout.advance().await;
-    // After a failed step the numbers are not reported, but a condition or a collision that explains it is.
+    // A failed step may leave the numbers as they were, but a condition or a collision that explains it is reported.
     let Rollout { owner, report: Report { mut status, .. }, .. } = rollout;
     if !owner.context().features().enabled(TERMINATING_REPLICAS) {
         status.remove_at(&["terminatingReplicas"]);
@@ -97,7 +99,17 @@ impl Rollout<'_> {
             Some(new) => new,
             None => self.create(self.strategy.grown(&self.sizes(), 0)).await?,
         };
-        self.resize(self.strategy.roll(&self.sizes(), new)).await
+        self.resize_in_rollout(self.strategy.roll(&self.sizes(), new)).await
+    }
+
+    /// Resizes the sets. Newer releases report the progress even if that fails, so that its deadline can pass.
+    async fn resize_in_rollout(&mut self, sizes: Vec<i64>) -> Result<(), Status> {
+        let resized = self.resize(sizes).await;
+        if resized.is_err() && self.owner.context().features().enabled(Change::DeploymentStatusAfterFailure) {
+            self.count();
+            self.judge();
+        }
+        resized
     }
 
     async fn recreate(&mut self) -> Result<(), Status> {
@@ -108,7 +120,7 @@ impl Rollout<'_> {
             false => 0,
         });
         let sizes = sizes.collect();
-        self.resize(sizes).await?;
+        self.resize_in_rollout(sizes).await?;
         if is_clear && self.new.is_none() {
             self.create(self.strategy.replicas).await?;
         }
@@ -144,7 +156,9 @@ impl Rollout<'_> {
     /// Gives the set with the current template the highest revision, and what it inherits from the Deployment.
     fn inherit(&self, set: &mut Value) {
         let annotations = self.owner.meta().annotations().into_iter().flatten();
-        for (name, value) in annotations.filter(|(name, _)| !OWN.contains(&name.as_str())) {
+        let keeps_delegation = self.owner.context().features().enabled(Change::DelegationAnnotations);
+        let is_own = |name: &str| OWN.contains(&name) || (keeps_delegation && DELEGATION_ANNOTATIONS.contains(&name));
+        for (name, value) in annotations.filter(|(name, _)| !is_own(name.as_str())) {
             set.set(&["metadata", "annotations", name], value.clone());
         }
         match self.owner.object.number(&["spec", "minReadySeconds"]) {

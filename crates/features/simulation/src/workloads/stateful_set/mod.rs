@@ -55,12 +55,16 @@ fn goal<'a>(owner: &Owner, revision: &'a str, cutoff: i64) -> Goal<'a> {
     let (start, replicas) = (spec.int(&["ordinals", "start"]), spec.int(&["replicas"]));
     let (strategy, features) = (spec.text(&["updateStrategy", "type"]), owner.context().features());
     let is_rolling = !matches!(strategy, "OnDelete" | "Recreate");
-    let unavailable = spec.amount(&["updateStrategy", "rollingUpdate", "maxUnavailable"]).rounded_down(replicas);
+    let partition = spec.int(&["updateStrategy", "rollingUpdate", "partition"]);
+    let unbudgeted = if features.enabled(Change::StatefulSetBudgetFromPartition) { partition.min(replicas) } else { 0 };
+    let unavailable =
+        spec.amount(&["updateStrategy", "rollingUpdate", "maxUnavailable"]).rounded_down(replicas - unbudgeted);
     Goal {
         ordinals: start..start + replicas,
         is_ordered: spec.text(&["podManagementPolicy"]) != "Parallel",
-        updated_from: is_rolling.then_some(start + spec.int(&["updateStrategy", "rollingUpdate", "partition"])),
+        updated_from: is_rolling.then_some(start + partition),
         unavailable: features.enabled(FeatureGate::MaxUnavailableStatefulSet).then_some(unavailable.max(1)),
+        budgeted: start + unbudgeted..start + replicas,
         replaces_unavailable: features.enabled(Change::StatefulSetReplacesUnavailable),
         recreates: strategy == "Recreate" && features.enabled(FeatureGate::StatefulSetRecreateStrategy),
         revision,

@@ -17,6 +17,8 @@ pub(super) struct Goal<'a> {
     pub(super) updated_from: Option<i64>,
     /// `maxUnavailable`, if its feature gate is on.
     pub(super) unavailable: Option<i64>,
+    /// The ordinals whose pods count against `unavailable`.
+    pub(super) budgeted: Range<i64>,
     /// Whether outdated pods that do not serve are replaced regardless of `unavailable`.
     pub(super) replaces_unavailable: bool,
     /// Whether all outdated pods must be gone before any pod is created (`Recreate`).
@@ -43,6 +45,7 @@ impl Goal<'_> {
             step.delete.extend(old().filter(|pod| !pod.is_terminating).take(BURST));
             return step;
         }
+        let surplus = pods.iter().rev().filter(|(ordinal, _)| !self.ordinals.contains(ordinal)).map(|(_, pod)| *pod);
         for ordinal in self.ordinals.clone() {
             match pods.get(&ordinal) {
                 None => step.create.push(ordinal),
@@ -50,11 +53,16 @@ impl Goal<'_> {
                 Some(pod) if self.serves(pod) => continue,
                 Some(_) => {}
             }
-            if self.is_ordered || step.create.len() == BURST {
+            if self.is_ordered {
+                return step;
+            }
+            if step.create.len() == BURST {
+                // The surplus pods may hold the quota that the missing ones need.
+                step.delete.extend(surplus.filter(|pod| !pod.is_terminating));
+                step.delete.truncate(BURST);
                 return step;
             }
         }
-        let surplus = pods.iter().rev().filter(|(ordinal, _)| !self.ordinals.contains(ordinal)).map(|(_, pod)| *pod);
         let surplus: Vec<&Pod> = surplus.collect();
         if let Some((last, lower)) = surplus.split_first().filter(|_| self.is_ordered) {
             if !last.is_terminating && (self.serves(last) || lower.iter().all(|pod| self.serves(pod))) {
@@ -80,8 +88,8 @@ impl Goal<'_> {
             let next = turns.find(|pod| !pod.is_some_and(|pod| self.serves(pod) && !is_outdated(&pod)));
             return next.flatten().filter(is_outdated).into_iter().collect();
         };
-        let serving = count(pods.range(self.ordinals.clone()).filter(|(_, pod)| self.serves(pod)));
-        let spare = serving - (self.ordinals.end - self.ordinals.start - unavailable);
+        let serving = count(pods.range(self.budgeted.clone()).filter(|(_, pod)| self.serves(pod)));
+        let spare = serving - (self.budgeted.end - self.budgeted.start - unavailable);
         let (free, others): (Vec<&Pod>, Vec<&Pod>) =
             turns.flatten().filter(is_outdated).partition(|pod| self.replaces_unavailable && !self.serves(pod));
         free.into_iter().chain(others.into_iter().take(length(spare))).collect()
@@ -95,6 +103,7 @@ mod tests {
 
     fn goal(ordinals: Range<i64>, is_ordered: bool) -> Goal<'static> {
         Goal {
+            budgeted: ordinals.clone(),
             ordinals,
             is_ordered,
             updated_from: Some(0),
@@ -146,6 +155,21 @@ mod tests {
         for (pods, expected) in [("", "+0+1+2"), ("u-frr", "+1-2-4-3"), ("uoo", "-2"), ("oo-", "+2"), ("oot", "")] {
             check(&goal(0..3, false), pods, expected);
         }
+    }
+
+    #[test]
+    fn only_budgeted_pods_hold_up_an_update() {
+        let partitioned = || Goal { updated_from: Some(1), unavailable: Some(1), ..goal(0..3, false) };
+        check(&partitioned(), "uoo", "");
+        check(&Goal { budgeted: 1..3, ..partitioned() }, "uoo", "-2");
+        check(&Goal { budgeted: 1..3, ..partitioned() }, "uou", "");
+    }
+
+    #[test]
+    fn missing_pods_do_not_hold_up_a_parallel_scale_down() {
+        let surplus = Pod::ready("surplus");
+        let step = goal(1..i64::from(i32::MAX), false).step(&BTreeMap::from([(0, &surplus)]));
+        assert_eq!((step.create.len(), step.delete.len()), (BURST, 1));
     }
 
     #[test]
