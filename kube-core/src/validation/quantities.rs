@@ -1,7 +1,8 @@
 //! Validates resource names and quantities in pods, quotas, and limit ranges.
 
 use apimachinery::{
-    Str,
+    Str, Value,
+    compatibility::Change,
     meta::{Quantity, names, quantity::MILLI},
 };
 
@@ -113,15 +114,35 @@ pub(crate) fn amount(entry: &Field<'_>, name: &str, amount: &Quantity, errors: &
     if amount.sign() < 0 {
         entry.invalid_as(amount.text(), "must be greater than or equal to 0", errors);
     }
-    if (OBJECTS.contains(&name) || is_extended_resource(name)) && amount.wrapping_scaled(MILLI) % 1000 != 0 {
+    if (OBJECTS.contains(&name) || is_extended_resource(name)) && !counts_as_integer(amount, errors) {
         entry.invalid_as(amount.text(), "must be an integer", errors);
     }
+}
+
+/// Returns whether an amount is whole once it is rounded up to thousandths.
+fn counts_as_integer(amount: &Quantity, errors: &Errors) -> bool {
+    amount.wrapping_scaled(MILLI) % 1000 == 0 || (errors.enabled(Change::ExactQuantities) && amount.is_whole())
 }
 
 impl Field<'_> {
     /// Returns the quantity; 0 if absent. The decoder rejects malformed ones.
     pub(crate) fn quantity(&self) -> Quantity {
         Quantity::from_value(self.value()).unwrap_or_default()
+    }
+
+    /// Checks that an amount of storage is not negative. Returns whether it is valid.
+    pub(crate) fn valid_capacity(&self, errors: &mut Errors) -> bool {
+        let quantity = self.quantity();
+        let negative = if errors.enabled(Change::ExactQuantities) {
+            (quantity.sign() < 0).then(|| Value::from(&quantity))
+        } else {
+            let units = quantity.wrapping_scaled(0);
+            (units < 0).then_some(Value::Int(units))
+        };
+
+        let Some(shown) = negative else { return true };
+        self.invalid_as(shown, "must be a valid resource quantity", errors);
+        false
     }
 
     /// Returns the quantity formatted for display.

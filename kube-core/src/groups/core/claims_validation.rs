@@ -180,10 +180,7 @@ fn allocated(status: &Field<'_>, errors: &mut Errors) {
         if errors.len() > before {
             return;
         }
-        let quantity = amount.quantity();
-        if quantity.wrapping_scaled(0) < 0 {
-            amount.invalid_as(quantity.wrapping_scaled(0), "must be a valid resource quantity", errors);
-        } else {
+        if amount.valid_capacity(errors) {
             resource_amount(&amount, "storage", errors);
         }
     });
@@ -191,9 +188,7 @@ fn allocated(status: &Field<'_>, errors: &mut Errors) {
 
 fn amounts(list: &Field<'_>, errors: &mut Errors) {
     list.each_key(|_, amount| {
-        if amount.quantity().wrapping_scaled(0) < 0 {
-            amount.invalid_as(amount.quantity().wrapping_scaled(0), "must be a valid resource quantity", errors);
-        }
+        amount.valid_capacity(errors);
     });
 }
 

@@ -2,9 +2,12 @@
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
-use apimachinery::meta::{
-    FieldError, Quantity, names,
-    quantity::{Format, MILLI},
+use apimachinery::{
+    compatibility::Change,
+    meta::{
+        FieldError, Quantity, names,
+        quantity::{Format, MILLI},
+    },
 };
 use registry::resource::WriteContext;
 
@@ -181,20 +184,33 @@ const SCOPE_SELECTOR: &[Member] = &[Member("MatchExpressions", "matchExpressions
 
 /// Validates a resource quota.
 pub(super) fn quota(_cx: &Cx<'_>, quota: &Field<'_>, errors: &mut Errors) {
-    let spec = quota.at("spec");
-    amounts(&spec.at("hard"), errors);
+    quota_spec(&quota.at("spec"), &[], errors);
+}
+
+/// Validates a quota's spec, given the lists of amounts that the quota already holds.
+fn quota_spec(spec: &Field<'_>, stored: &[&Field<'_>], errors: &mut Errors) {
     let hard = spec.at("hard");
+    amounts(&hard, stored, errors);
     let unsupported = unsupported_resources(&hard);
     scopes(&spec.at("scopes"), &unsupported, errors);
     if spec.at("scopeSelector").is_set() {
-        scope_selector(&spec, &unsupported, errors);
+        scope_selector(spec, &unsupported, errors);
     }
 }
 
-fn amounts(list: &Field<'_>, errors: &mut Errors) {
+/// Validates a quota's names, and the amounts that none of the `stored` lists has under the same name.
+fn amounts(list: &Field<'_>, stored: &[&Field<'_>], errors: &mut Errors) {
+    let tolerates_stored = errors.enabled(Change::ToleratedQuotaAmounts);
     list.each_key(|name, entry| {
         quota_resource_name(&entry, name, errors);
-        resource_amount(&entry, name, errors);
+
+        let is_stored = stored.iter().any(|old| {
+            let old = old.key(name);
+            tolerates_stored && old.is_set() && old.quantity() == entry.quantity()
+        });
+        if !is_stored {
+            resource_amount(&entry, name, errors);
+        }
     });
 }
 
@@ -254,9 +270,11 @@ fn scope_selector(spec: &Field<'_>, unsupported: &HashMap<&str, usize>, errors: 
     }
 }
 
-pub(super) fn quota_update(cx: &Cx<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
-    quota(cx, new, errors);
-    let (spec, old) = (new.at("spec"), old.at("spec"));
+pub(super) fn quota_update(_cx: &Cx<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
+    let spec = new.at("spec");
+    let old = old.at("spec");
+    quota_spec(&spec, &[&old.at("hard")], errors);
+
     let scopes = |spec: &Field<'_>| -> BTreeSet<String> {
         spec.at("scopes").items().iter().filter_map(|s| s.as_str()).map(str::to_owned).collect()
     };
@@ -265,10 +283,14 @@ pub(super) fn quota_update(cx: &Cx<'_>, new: &Field<'_>, old: &Field<'_>, errors
     }
 }
 
-pub(super) fn quota_status(_cx: &Cx<'_>, new: &Field<'_>, _old: &Field<'_>, errors: &mut Errors) {
+pub(super) fn quota_status(_cx: &Cx<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     let status = new.at("status");
-    amounts(&status.at("hard"), errors);
-    amounts(&status.at("used"), errors);
+    let old_spec = old.at("spec");
+    let old_status = old.at("status");
+
+    // The quota controller copies the spec's amounts into the status.
+    amounts(&status.at("hard"), &[&old_status.at("hard"), &old_spec.at("hard")], errors);
+    amounts(&status.at("used"), &[&old_status.at("used")], errors);
 }
 
 #[cfg(test)]

@@ -199,9 +199,7 @@ fn capacity(capacity: &Field<'_>, errors: &mut Errors) {
     }
     capacity.each_key(|_, amount| {
         let quantity = amount.quantity();
-        if quantity.wrapping_scaled(0) < 0 {
-            amount.invalid_as(quantity.wrapping_scaled(0), "must be a valid resource quantity", errors);
-        }
+        amount.valid_capacity(errors);
         if quantity.sign() <= 0 {
             amount.invalid_as(quantity.text(), "must be greater than zero", errors);
         }

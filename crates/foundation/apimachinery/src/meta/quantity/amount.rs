@@ -2,7 +2,11 @@
 
 use std::cmp::Ordering;
 
-use crate::Str;
+use crate::{Str, compatibility::Change};
+
+/// The significant digits that upstream keeps when it parses a decimal quantity, and the most places by which the terms
+/// of a sum may differ.
+const PRECISION: i32 = 29;
 
 /// `mantissa × 10^scale`
 #[derive(Clone, Copy, Debug, Default)]
@@ -24,12 +28,39 @@ impl Amount {
             return self;
         }
         let (high, low) = if self.scale >= other.scale { (self, other) } else { (other, self) };
+        let is_far = high.scale.saturating_sub(low.scale) > PRECISION && Change::ExactQuantities.applies();
+        let low = if is_far { low.rounded_up(high.scale - PRECISION).0 } else { low };
+
         let aligned = pow10(high.scale.saturating_sub(low.scale)).and_then(|p| high.mantissa.checked_mul(p));
         match aligned.and_then(|a| a.checked_add(low.mantissa)) {
             Some(mantissa) => Amount { mantissa, scale: low.scale },
             // More than 38 digits apart, so the smaller value has no effect.
             None if self.magnitude() >= other.magnitude() => self,
             None => other,
+        }
+    }
+
+    /// Multiplies, and rounds the factors away from zero as far as their product needs to fit.
+    pub(super) fn times(self, other: Amount) -> Amount {
+        let mut factors = [self.mantissa, other.mantissa];
+        let mut scale = self.scale.saturating_add(other.scale);
+        loop {
+            if let Some(mantissa) = factors[0].checked_mul(factors[1]) {
+                return Amount { mantissa, scale };
+            }
+            factors.sort_by_key(|factor| factor.unsigned_abs());
+            factors[1] = factors[1] / 10 + (factors[1] % 10).signum();
+            scale = scale.saturating_add(1);
+        }
+    }
+
+    /// Rounds away from zero to the significant digits that upstream's parser keeps.
+    pub(super) fn within_precision(self) -> Amount {
+        let digits = self.mantissa.unsigned_abs().checked_ilog10().map_or(0, |log| log.cast_signed() + 1);
+        if digits > PRECISION && Change::ExactQuantities.applies() {
+            self.rounded_up(self.scale.saturating_add(digits - PRECISION)).0
+        } else {
+            self
         }
     }
 
@@ -89,6 +120,14 @@ impl Amount {
         }
     }
 
+    /// Formats with a decimal exponent, unless that is zero.
+    pub(super) fn exponent_text(self) -> Str {
+        match self.thousands() {
+            (mantissa, 0) => smol_str::format_smolstr!("{mantissa}"),
+            (mantissa, exponent) => smol_str::format_smolstr!("{mantissa}e{exponent}"),
+        }
+    }
+
     /// Formats with a power of 1024; `None` for fractions and values below 1024, which read better in decimal.
     pub(super) fn binary_text(self) -> Option<Str> {
         let (whole, exact) = self.rounded_up(0);
@@ -99,7 +138,12 @@ impl Amount {
         let mut suffixes = ["", "Ki", "Mi", "Gi", "Ti", "Pi", "Ei"].into_iter();
         let mut suffix = suffixes.next()?;
         while number % 1024 == 0 {
-            let Some(next) = suffixes.next() else { break };
+            let Some(next) = suffixes.next() else {
+                if Change::ExactQuantities.applies() {
+                    return Some(self.exponent_text());
+                }
+                break;
+            };
             suffix = next;
             number /= 1024;
         }

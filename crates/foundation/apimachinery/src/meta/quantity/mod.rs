@@ -10,9 +10,9 @@ mod representation;
 use std::{cmp::Ordering, fmt};
 
 use amount::{Amount, pow10};
-use parse::{Parts, Unit};
+use parse::Parts;
 
-use crate::{Str, Value};
+use crate::{Str, Value, compatibility::Change};
 
 /// The notation of a quantity, preserved from parsing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -69,7 +69,7 @@ impl Quantity {
             return Err(QuantityError::Format);
         }
         let parts = Parts::split(text)?;
-        let (unit, format) = Unit::parse(parts.suffix).ok_or(QuantityError::Suffix)?;
+        let (unit, format) = parts.unit().ok_or(QuantityError::Suffix)?;
         match parts.fast(text, unit, format) {
             Some(quantity) => Ok(quantity),
             None => parts.slow(unit, format),
@@ -121,14 +121,31 @@ impl Quantity {
 
     /// Returns the value in units of `10^scale`, rounded away from zero and clamped to i64.
     pub fn scaled(&self, scale: i32) -> i64 {
+        self.checked_scaled(scale).unwrap_or(if self.amount.mantissa < 0 { i64::MIN } else { i64::MAX })
+    }
+
+    /// Like [`Quantity::scaled`], but `None` if the result does not fit.
+    #[doc(hidden)]
+    pub fn checked_scaled(&self, scale: i32) -> Option<i64> {
         if self.is_zero() {
-            return 0;
+            return Some(0);
         }
         let rounded = self.amount.rounded_up(scale).0;
         let shift = rounded.scale.saturating_sub(scale);
         let wide = pow10(shift).and_then(|p| rounded.mantissa.checked_mul(p));
-        let limit = if self.amount.mantissa < 0 { i64::MIN } else { i64::MAX };
-        wide.and_then(|w| i64::try_from(w).ok()).unwrap_or(limit)
+        i64::try_from(wide?).ok()
+    }
+
+    /// Returns whether the value is an integer.
+    #[doc(hidden)]
+    pub fn is_whole(&self) -> bool {
+        self.amount.rounded_up(0).1
+    }
+
+    /// Returns whether the value is greater than the product of two others.
+    #[doc(hidden)]
+    pub fn exceeds_product(&self, first: &Quantity, second: &Quantity) -> bool {
+        self.amount.compare(first.amount.times(second.amount)).is_gt()
     }
 
     /// Returns the integer if upstream's AsInt64 can, losslessly and without big numbers; not for `1500m` or `8Ei`.
@@ -141,6 +158,10 @@ impl Quantity {
 
     /// Returns the nearest float.
     pub fn as_f64(&self) -> f64 {
+        // Before this change, zero times an infinite power is NaN.
+        if self.is_zero() && Change::ExactQuantities.applies() {
+            return 0.0;
+        }
         self.amount.mantissa as f64 * 10f64.powi(self.amount.scale)
     }
 
@@ -213,8 +234,7 @@ impl Quantity {
         };
         match suffix {
             Some(suffix) => smol_str::format_smolstr!("{mantissa}{suffix}"),
-            None if exponent == 0 => smol_str::format_smolstr!("{mantissa}"),
-            None => smol_str::format_smolstr!("{mantissa}e{exponent}"),
+            None => self.amount.exponent_text(),
         }
     }
 }
@@ -271,7 +291,7 @@ fn decimal_suffix(exponent: i32) -> Option<&'static str> {
         12 => "T",
         15 => "P",
         18 => "E",
-        _ => return None, // Differs: upstream would omit the suffix, changing the value
+        _ => return None, // Differs: before 1.38, upstream omits the suffix, changing the value
     })
 }
 
@@ -343,6 +363,77 @@ mod tests {
             ("999999999n", "999999999n"),
         ] {
             assert_eq!(read(text).to_string(), want, "{text}");
+        }
+    }
+
+    /// Returns a result as of 1.37 and as of 1.38.
+    fn before_and_after<T: Send>(compute: impl Fn() -> T + Sync) -> [T; 2] {
+        [37, 38].map(|release| {
+            let as_release = || {
+                server_local::Scope::default().enter();
+                crate::compatibility::set_release(release);
+                compute()
+            };
+            std::thread::scope(|threads| threads.spawn(as_release).join().expect("no panic"))
+        })
+    }
+
+    #[test]
+    fn parsing_follows_the_release() {
+        let suffix = "unable to parse quantity's suffix";
+        for (text, want) in [
+            ("1e4294967297", ["10", "10e2147483646"]),
+            ("1e-4294967295", ["10", "1e-9"]),
+            ("0e4294967297", ["0", "0"]),
+            ("1e2147483648", ["1e-9", suffix]),
+            ("1e-2147483648", ["1e-9", suffix]),
+            ("1.25e-2147483648", ["1e-9", "1e-9"]),
+            ("123456789012345678901234567891", ["123456789012345678901234567891", "123456789012345678901234567900"]),
+            ("-12345678901234567890123456789", ["-12345678901234567890123456789"; 2]),
+            ("+1234567890123456789", ["1234567890123456789"; 2]),
+            ("1000E", ["1e21"; 2]),
+        ] {
+            let shown = || Quantity::parse(text).map_or_else(|error| error.to_string(), |parsed| parsed.to_string());
+            assert_eq!(before_and_after(shown), want, "{text}");
+        }
+        for (text, want) in [
+            ("9223372036854775807", [None, Some(i64::MAX)]),
+            ("-9223372036854775808", [None, Some(i64::MIN)]),
+            ("9223372036854775808", [None, None]),
+        ] {
+            assert_eq!(before_and_after(|| read(text).as_i64()), want, "{text}");
+        }
+    }
+
+    #[test]
+    fn arithmetic_follows_the_release() {
+        let sum = || {
+            let mut sum = read("1e30");
+            sum.add(&read("1"));
+            sum.to_string()
+        };
+        assert_eq!(before_and_after(sum), ["1000000000000000000000000000001", "1000000000000000000000000000010"]);
+
+        let beyond_suffixes = || {
+            let mut product = read("1Ei");
+            product.mul(1024);
+            product.to_string()
+        };
+        assert_eq!(before_and_after(beyond_suffixes), ["1024Ei", "1180591620717411303424"]);
+        assert_eq!(before_and_after(|| read("9223372036854775808").wrapping_scaled(0)), [i64::MIN, i64::MAX]);
+        assert_eq!(before_and_after(|| read("0e400").as_f64().is_nan()), [true, false]);
+    }
+
+    #[test]
+    fn products_compare_exactly() {
+        for (value, first, second, want) in [
+            ("3", "1500m", "2", false),
+            ("3000000001n", "1500m", "2", true),
+            ("1e40", "1e20", "1e20", false),
+            ("1e51", "1234567890123456789012345", "1234567890123456789012345", true),
+            ("1e48", "1234567890123456789012345", "1234567890123456789012345", false),
+        ] {
+            assert_eq!(read(value).exceeds_product(&read(first), &read(second)), want, "{value}");
         }
     }
 

@@ -3,9 +3,11 @@
 use std::cmp::Ordering;
 
 use super::{Format, Quantity, QuantityError, amount::Amount};
+use crate::compatibility::Change;
 
 const NANO: i32 = -9; // the finest precision kept
 const FAST_DIGITS: usize = 18; // upstream's int64 fast path, the only one that keeps the original string
+const INT64_DIGITS: usize = 19; // some numbers of this length fit too
 
 #[derive(Clone, Copy)]
 pub(super) enum Unit {
@@ -16,7 +18,8 @@ pub(super) enum Unit {
 }
 
 impl Unit {
-    pub(super) fn parse(suffix: &str) -> Option<(Unit, Format)> {
+    /// Looks up a suffix other than an exponent.
+    fn named(suffix: &str) -> Option<(Unit, Format)> {
         let decimal = |n| Some((Unit::Ten(n), Format::DecimalSI));
         let binary = |n| Some((Unit::Two(n), Format::BinarySI));
         match suffix {
@@ -36,10 +39,7 @@ impl Unit {
             "Ti" => binary(40),
             "Pi" => binary(50),
             "Ei" => binary(60),
-            _ => {
-                let exponent: i64 = suffix.strip_prefix(['e', 'E'])?.parse().ok()?;
-                Some((Unit::Ten(exponent as i32), Format::DecimalExponent)) // upstream truncates too
-            }
+            _ => None,
         }
     }
 }
@@ -50,7 +50,7 @@ pub(super) struct Parts<'a> {
     whole: &'a str,
     fraction: &'a str,
     has_digits: bool,
-    pub(super) suffix: &'a str,
+    suffix: &'a str,
 }
 
 fn digits_from(text: &str, start: usize) -> usize {
@@ -90,15 +90,47 @@ impl<'a> Parts<'a> {
         })
     }
 
+    /// Interprets the suffix.
+    pub(super) fn unit(&self) -> Option<(Unit, Format)> {
+        Unit::named(self.suffix).or_else(|| Some((Unit::Ten(self.exponent()?), Format::DecimalExponent)))
+    }
+
+    /// Parses a suffix such as `e3`. An exponent beyond 32 bits saturates, or wraps in earlier releases.
+    fn exponent(&self) -> Option<i32> {
+        let exponent: i64 = self.suffix.strip_prefix(['e', 'E'])?.parse().ok()?;
+        let wrapped = exponent as i32;
+        let is_ordinary = i64::from(wrapped) == exponent && wrapped != i32::MIN;
+        if is_ordinary || !Change::ExactQuantities.applies() || self.significand() == Some(0) {
+            return Some(wrapped);
+        }
+
+        // Upstream refuses an exponent that wraps to the least one, except behind a short number with a fraction.
+        let is_short = self.digits() <= INT64_DIGITS && self.significand().is_some();
+        if wrapped == i32::MIN && (self.fraction.is_empty() || !is_short) {
+            return None;
+        }
+        Some(i32::try_from(exponent).unwrap_or(if exponent < 0 { i32::MIN } else { i32::MAX }))
+    }
+
+    /// Counts the digits. Upstream takes a missing integer part for one zero.
+    fn digits(&self) -> usize {
+        self.whole.len().max(1) + self.fraction.len()
+    }
+
+    /// Returns the signed number without its decimal point, if that fits.
+    fn significand(&self) -> Option<i64> {
+        let sign = if self.negative { -1 } else { 1 };
+        let append = |number: i64, digit: u8| number.checked_mul(10)?.checked_add(sign * i64::from(digit - b'0'));
+        self.whole.bytes().chain(self.fraction.bytes()).try_fold(0, append)
+    }
+
     /// Parses into an int64 where upstream does, likewise keeping the input string if it is roughly canonical.
     pub(super) fn fast(&self, text: &str, unit: Unit, format: Format) -> Option<Quantity> {
-        let whole_len = self.whole.len().max(1); // upstream treats no digits as a zero
-        let digits = whole_len + self.fraction.len();
+        let digits = self.digits();
+        let is_short = digits <= FAST_DIGITS || (digits == INT64_DIGITS && Change::ExactQuantities.applies());
         let (scale, factor) = match unit {
-            Unit::Ten(exponent) if digits <= FAST_DIGITS => {
-                (exponent.checked_sub(i32::try_from(self.fraction.len()).ok()?)?, 1)
-            }
-            Unit::Two(exponent) if self.fraction.is_empty() && whole_len + exponent as usize * 3 / 10 <= 14 => {
+            Unit::Ten(exponent) if is_short => (exponent.checked_sub(i32::try_from(self.fraction.len()).ok()?)?, 1),
+            Unit::Two(exponent) if self.fraction.is_empty() && digits + exponent as usize * 3 / 10 <= 14 => {
                 (0, 1i64 << exponent)
             }
             _ => return None,
@@ -106,17 +138,14 @@ impl<'a> Parts<'a> {
         if scale < NANO {
             return None;
         }
-        let number = self.whole.bytes().chain(self.fraction.bytes()).fold(0i64, |n, c| n * 10 + i64::from(c - b'0'));
-        let mut value = number.checked_mul(factor)?;
-        if self.negative {
-            value = -value;
-        }
+        let number = self.significand()?;
+        let value = number.checked_mul(factor)?;
         let kept = match unit {
-            Unit::Two(_) => number & 7 != 0,
+            Unit::Two(_) => number % 8 != 0,
             Unit::Ten(_) => {
                 let leading_zero = self.whole.is_empty(); // zeros before the point were dropped
                 let thousands = number % 1000 == 0 && digits >= 3;
-                scale % 3 == 0 && !thousands && !leading_zero
+                scale % 3 == 0 && !thousands && !leading_zero && digits <= FAST_DIGITS
             }
         };
         Some(Quantity {
@@ -133,7 +162,10 @@ impl<'a> Parts<'a> {
         }
         let mut amount = self.read_digits();
         match unit {
-            Unit::Ten(exponent) => amount.scale = amount.scale.saturating_add(exponent),
+            Unit::Ten(exponent) => {
+                amount = amount.within_precision();
+                amount.scale = amount.scale.saturating_add(exponent);
+            }
             Unit::Two(exponent) => {
                 let factor = 1i128 << exponent;
                 while amount.mantissa.checked_mul(factor).is_none() {

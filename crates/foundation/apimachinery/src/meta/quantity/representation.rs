@@ -1,12 +1,13 @@
 //! What depends on how Go holds a quantity, and not only on its value.
 
 use super::Quantity;
+use crate::compatibility::Change;
 
 const NANO: i32 = -9;
 
 impl Quantity {
     /// Like [`Quantity::scaled`], but an amount beyond 64 bits gives what upstream's `ScaledValue` does: its low bits,
-    /// or zero. Only validation that must reach upstream's verdict should use this.
+    /// or zero, until that saturates in 1.38. Only validation that must reach upstream's verdict should use this.
     pub fn wrapping_scaled(&self, scale: i32) -> i64 {
         let low_bits = |scale: i32| {
             let rounded = self.amount.rounded_up(scale).0;
@@ -14,6 +15,7 @@ impl Quantity {
         };
         match self.scaled(scale) {
             exact if exact != i64::MIN && exact != i64::MAX => exact,
+            saturated if Change::ExactQuantities.applies() => saturated,
             // Go multiplies by these powers at once. For others it notices the overflow.
             _ if self.fast && !matches!(self.amount.scale.saturating_sub(scale), 0..=3 | 6 | 9) => 0,
             _ if self.fast || self.sign() > 0 => low_bits(scale),
@@ -27,7 +29,17 @@ impl Quantity {
 
     /// Returns whether Go holds this quantity exactly as it holds the one that it reads back from storage.
     pub(crate) fn is_as_stored(&self) -> bool {
-        let parts = |it: &Quantity| (it.format, it.fast.then_some(it.amount.scale), it.text.is_some());
-        self.text.is_some() || Quantity::parse(&self.text()).is_ok_and(|stored| parts(&stored) == parts(self))
+        if self.text.is_some() {
+            return true;
+        }
+        let Ok(stored) = Quantity::parse(&self.text()) else { return false };
+
+        // With this change, every parsed quantity holds its text, and a big number keeps its scale.
+        let is_same = if Change::ExactQuantities.applies() {
+            stored.amount.scale == self.amount.scale
+        } else {
+            stored.text.is_none() && (!self.fast || stored.amount.scale == self.amount.scale)
+        };
+        is_same && stored.format == self.format && stored.fast == self.fast
     }
 }
