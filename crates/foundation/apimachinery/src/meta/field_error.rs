@@ -24,6 +24,10 @@ pub enum FieldErrorKind {
     TooLong,
     /// A list or map with too many items.
     TooMany,
+    /// A string that is too short; the value is not shown.
+    TooShort,
+    /// A list or map with too few items.
+    TooFew,
     /// An error that the client did not cause.
     Internal,
     /// A value of the wrong JSON type.
@@ -42,6 +46,8 @@ impl FieldErrorKind {
             Self::Forbidden => "FieldValueForbidden",
             Self::TooLong => "FieldValueTooLong",
             Self::TooMany => "FieldValueTooMany",
+            Self::TooShort => "FieldValueTooShort",
+            Self::TooFew => "FieldValueTooFew",
             Self::Internal => "InternalError",
             Self::TypeInvalid => "FieldValueTypeInvalid",
         }
@@ -58,12 +64,14 @@ impl FieldErrorKind {
             Self::Forbidden => "Forbidden",
             Self::TooLong => "Too long",
             Self::TooMany => "Too many",
+            Self::TooShort => "Too short",
+            Self::TooFew => "Too few",
             Self::Internal => "Internal error",
         }
     }
 
     fn shows_value(self) -> bool {
-        !matches!(self, Self::Required | Self::Forbidden | Self::TooLong | Self::Internal)
+        !matches!(self, Self::Required | Self::Forbidden | Self::TooLong | Self::TooShort | Self::Internal)
     }
 }
 
@@ -201,6 +209,20 @@ impl FieldError {
             max => format!("must have at most {max} items"),
         };
         Self::new(FieldErrorKind::TooMany, field, actual, detail)
+    }
+
+    /// `Too short: must be at least N characters`
+    pub fn too_short(field: impl fmt::Display, min_characters: i64) -> Self {
+        let unit = if min_characters == 1 { "character" } else { "characters" };
+        let detail = format!("must be at least {min_characters} {unit}");
+        Self::new(FieldErrorKind::TooShort, field, BadValue::Omitted, detail)
+    }
+
+    /// `Too few: 1: must have at least 2 items`
+    pub fn too_few(field: impl fmt::Display, actual: usize, min: i64) -> Self {
+        let actual = i64::try_from(actual).unwrap_or(i64::MAX);
+        let unit = if min == 1 { "item" } else { "items" };
+        Self::new(FieldErrorKind::TooFew, field, actual, format!("must have at least {min} {unit}"))
     }
 
     /// `Internal error: detail`

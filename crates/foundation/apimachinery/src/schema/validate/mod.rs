@@ -29,6 +29,7 @@ pub use self::{
 use super::{Object, Schema, Shape, Validation, types::TYPES};
 use crate::{
     Map, Value,
+    compatibility::Change,
     meta::{FieldError, FieldErrorKind},
     value::Path,
 };
@@ -250,6 +251,28 @@ impl Walk<'_> {
         })
     }
 
+    fn too_few(&self, path: &Path<'_>, count: usize, min: i64, what: &str) -> Option<Fault> {
+        let problem = format!("should have at least {min} {what}");
+        if !Change::CRDTooFewAndTooShort.applies() {
+            return self.fault(FieldErrorKind::Invalid, path, count as i64, problem);
+        }
+        self.described(FieldErrorKind::TooFew, || Fault {
+            message: format!("{path} in body {problem}"),
+            error: FieldError::too_few(self.field(path), count, min),
+        })
+    }
+
+    fn too_short(&self, path: &Path<'_>, text: &str, min: i64) -> Option<Fault> {
+        let problem = format_args!("should be at least {min} chars long");
+        if !Change::CRDTooFewAndTooShort.applies() {
+            return self.fault(FieldErrorKind::Invalid, path, text, problem);
+        }
+        self.described(FieldErrorKind::TooShort, || Fault {
+            message: format!("{path} in body {problem}"),
+            error: FieldError::too_short(self.field(path), min),
+        })
+    }
+
     fn field(&self, path: &Path<'_>) -> String {
         let path = path.to_string();
         match path.strip_prefix('.').unwrap_or(&path) {
@@ -329,7 +352,7 @@ impl Walk<'_> {
         } else if let Some((min, length)) = length(validation.min_length)
             && length < min
         {
-            outcome.add(invalid(&format_args!("should be at least {min} chars long")));
+            outcome.add(self.too_short(path, text, min));
         } else if let Some(pattern) = &validation.pattern {
             match pattern.regex() {
                 Ok(regex) if regex.is_match(text) => {}
@@ -368,8 +391,7 @@ impl Walk<'_> {
             if let Some(min) = validation.min_items
                 && size < min
             {
-                let what = format!("should have at least {min} items");
-                outcome.add(self.fault(FieldErrorKind::Invalid, path, size, what));
+                outcome.add(self.too_few(path, array.len(), min, "items"));
             }
             if let Some(max) = validation.max_items
                 && size > max
@@ -391,8 +413,7 @@ impl Walk<'_> {
         if let Some(min) = validation.and_then(|v| v.min_properties)
             && size < min
         {
-            let what = format!("should have at least {min} properties");
-            outcome.add(self.fault(FieldErrorKind::Invalid, path, size, what));
+            outcome.add(self.too_few(path, members.len(), min, "properties"));
         }
         if let Some(max) = validation.and_then(|v| v.max_properties)
             && size > max
