@@ -2,6 +2,7 @@
 //! CustomResourceDefinition may have.
 
 mod library;
+mod select;
 
 use std::collections::HashMap;
 
@@ -125,18 +126,7 @@ impl Estimator<'_> {
                 self.paths.insert(expr.id, path);
                 self.local(name).and_then(|local| local.cost).unwrap_or(Cost::fixed(1))
             }
-            ExprKind::Select(select) => {
-                let mut sum = self.cost(&select.operand);
-                if select.test {
-                    return sum;
-                }
-                if matches!(self.checked.type_of(&select.operand), Type::Map(_) | Type::Object(_) | Type::Var(_)) {
-                    sum = sum.plus(Cost::fixed(1));
-                }
-                let path = self.below(&select.operand, &select.field);
-                self.paths.insert(expr.id, path);
-                sum
-            }
+            ExprKind::Select(select) => self.select(expr, select),
             ExprKind::Call(call) => self.call(expr, call),
             ExprKind::List(items) => {
                 let mut sum = Cost::fixed(LIST);
@@ -412,6 +402,7 @@ fn literal_size(expr: &Expr) -> Option<u64> {
 fn is_scalar(of: &Type) -> bool {
     match of {
         Type::Bool | Type::Double | Type::Duration | Type::Int | Type::Timestamp | Type::Uint => true,
+        Type::Type(_) => Change::CELTypeAndURLSizes.applies(),
         other => other.optional_of().is_some_and(is_scalar),
     }
 }

@@ -133,12 +133,24 @@ impl Env {
         self.structs.as_deref()
     }
 
+    /// Returns the names of all variables and functions, some perhaps twice.
+    pub(crate) fn names(&self) -> Vec<&str> {
+        let own = self.functions.iter().map(|(name, _)| *name);
+        let functions = library::functions().keys().copied().chain(own).chain(["includes"]);
+        let mut names: Vec<&str> = functions.filter(|name| self.function(name).is_some()).collect();
+        names.extend(self.variables.iter().map(|variable| variable.name.as_str()));
+        names
+    }
+
     /// Looks up a function in the base library or this environment.
     pub(crate) fn function(&self, name: &str) -> Option<&'static Function> {
         if self.selectors == SelectorSupport::Off && authorizer::needs_selectors(name) {
             return None;
         }
         if self.dialect.lacks_lists && library::lists::EXTENSION.contains(&name) {
+            return None;
+        }
+        if name == "isMask" && (self.dialect.lacks_is_mask || !Change::CELIsMask.applies()) {
             return None;
         }
         let own = || self.functions.iter().find(|(n, _)| *n == name).map(|(_, f)| *f);

@@ -1,6 +1,6 @@
 //! Compiled expressions.
 
-use apimachinery::compatibility::{CEL_INCLUDES, CEL_LISTS};
+use apimachinery::compatibility::{CEL_INCLUDES, CEL_IS_MASK, CEL_LISTS};
 
 use crate::{
     check::{self, Reference},
@@ -19,6 +19,7 @@ impl Env {
             let mut older = self.clone().limiting_new(None);
             older.dialect.lacks_lists = !CEL_LISTS.is_available();
             older.dialect.lacks_includes = !CEL_INCLUDES.is_available();
+            older.dialect.lacks_is_mask = !CEL_IS_MASK.is_available();
             return older.compile(text);
         }
         let parsed = syntax::parse_with(text, self.dialect)?;

@@ -5,7 +5,7 @@ use std::{collections::HashSet, sync::Arc};
 
 use apimachinery::{
     Str, Value,
-    compatibility::{CEL_INCLUDES, CEL_LISTS, Change},
+    compatibility::{CEL_INCLUDES, CEL_IS_MASK, CEL_LISTS, Change},
 };
 
 /// The members of API objects that hold expressions.
@@ -43,5 +43,7 @@ impl StoredExpressions {
 }
 
 fn is_any_held_back() -> bool {
-    !CEL_LISTS.is_available() || (!CEL_INCLUDES.is_available() && Change::CELIncludes.applies())
+    !CEL_LISTS.is_available()
+        || (!CEL_INCLUDES.is_available() && Change::CELIncludes.applies())
+        || (!CEL_IS_MASK.is_available() && Change::CELIsMask.applies())
 }

@@ -22,6 +22,11 @@ impl Checker<'_> {
             if self.env.function(&name).is_some() {
                 call.function = name.into();
                 call.target = None;
+            } else if self.report_misspelled(at, &name) {
+                for arg in &mut call.args {
+                    self.check(arg);
+                }
+                return Type::Error;
             }
         }
         match call.function.as_str() {

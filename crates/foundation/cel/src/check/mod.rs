@@ -5,6 +5,7 @@ mod calls;
 mod comprehensions;
 mod literals;
 mod names;
+mod suggestions;
 mod unify;
 
 use apimachinery::Str;
@@ -105,11 +106,6 @@ impl Checker<'_> {
         self.issues.push(Issue::new(at, message));
     }
 
-    fn undeclared(&mut self, at: Offset, name: &str) -> Type {
-        self.complain(at, format!("undeclared reference to '{name}' (in container '')"));
-        Type::Error
-    }
-
     fn check(&mut self, expr: &mut Expr) -> Type {
         let found = match &mut expr.kind {
             ExprKind::Literal(literal) => literal_type(literal),
@@ -123,7 +119,10 @@ impl Checker<'_> {
                     None => self.undeclared(expr.at, &name),
                 }
             }
-            ExprKind::Select(_) => self.select(expr),
+            ExprKind::Select(_) => {
+                let is_misspelled = Self::qualified(expr).is_some_and(|name| self.report_misspelled(expr.at, &name));
+                if is_misspelled { Type::Error } else { self.select(expr) }
+            }
             ExprKind::Call(_) => self.call(expr),
             ExprKind::List(items) => self.list(items),
             ExprKind::Map(entries) => self.map(entries),

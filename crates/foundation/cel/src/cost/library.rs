@@ -1,5 +1,7 @@
 //! Cost estimates of the functions from Kubernetes and from cel-go's extensions.
 
+use apimachinery::compatibility::Change;
+
 use super::{CHARACTER, CHECK, Cost, Estimator, LIST, PATTERN_CHARACTER, matching, selector};
 use crate::{
     library::includes,
@@ -43,6 +45,7 @@ impl Estimator<'_> {
         let sizes: Vec<Cost> = call.args.iter().map(|a| self.size_or_unknown(a)).collect();
         let target = call.target.as_ref().map(|t| self.size_or_unknown(t));
         let addresses = Cost { min: 4, max: 16 };
+        let sizes_url_parts = Change::CELTypeAndURLSizes.applies();
         Some(match (call.function.as_str(), target, &sizes[..]) {
             ("includes", Some(size), _) if id == includes::GENERAL => {
                 let list = call.target.as_ref().filter(|target| matches!(self.checked.type_of(target), Type::List(_)));
@@ -58,6 +61,13 @@ impl Estimator<'_> {
             ("url" | "jsonpatch.escapeKey", _, [s]) => (s.scaled(CHARACTER), Some(*s)),
             ("ip" | "cidr" | "isIP" | "isCIDR" | "quantity" | "isQuantity" | "semver" | "isSemver", _, [s, ..]) => {
                 (s.scaled(CHARACTER), None)
+            }
+            ("getScheme" | "getHostname" | "getHost" | "getPort" | "getQuery", Some(url), _) if sizes_url_parts => {
+                (Cost::fixed(1), Some(url))
+            }
+            // Escaping turns a byte into at most three.
+            ("getEscapedPath", Some(url), _) if sizes_url_parts => {
+                (Cost::fixed(1), Some(url.times(Cost { min: 1, max: 3 })))
             }
             ("ip.isCanonical", _, [s]) => (s.scaled(2.0 * CHARACTER), None),
             ("lowerAscii" | "upperAscii" | "substring" | "trim", Some(s), _) => (s.scaled(CHARACTER), Some(s)),

@@ -133,6 +133,8 @@ fn cidrs(library: &mut Library) {
     library.member("containsCIDR", "cidr_contains_cidr_string", &[cidr(), String], Bool, within);
     library.member("containsCIDR", "cidr_contains_cidr", &[cidr(), cidr()], Bool, within);
     library.member("ip", "cidr_ip", &[cidr()], Type::opaque(IP), |a| args!(a, x => Ok(ip_value(cidr_of(x)?.ip))));
+    let is_mask = |a: &[Value]| args!(a, x => cidr_of(x).map(|cidr| Value::Bool(cidr.ip == cidr.network())));
+    library.member("isMask", "cidr_is_mask", &[cidr()], Bool, is_mask);
     library.member("masked", "cidr_masked", &[cidr()], cidr(), |a| args!(a, x => Ok(cidr_value(masked(cidr_of(x)?)))));
     library.member(
         "prefixLength",

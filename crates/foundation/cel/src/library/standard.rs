@@ -2,7 +2,7 @@
 
 use std::{cmp::Ordering, collections::BTreeMap, sync::Arc};
 
-use apimachinery::schema::pattern::Regex;
+use apimachinery::{compatibility::Change, schema::pattern::Regex};
 
 use super::{A, Library, args, planned};
 use crate::{
@@ -66,7 +66,11 @@ fn order(library: &mut Library) {
         args!(args, x, y => match x.compare(y) {
             Some(order) => Ok(Value::Bool(holds(order))),
             None if [x, y].iter().any(|v| matches!(v, Value::Double(d) if d.is_nan())) => {
-                Err(Error::new("NaN values cannot be ordered"))
+                if Change::CELNaNIsUnordered.applies() {
+                    Ok(Value::Bool(false))
+                } else {
+                    Err(Error::new("NaN values cannot be ordered"))
+                }
             }
             None => Err(Error::no_overload()),
         })

@@ -9,5 +9,6 @@ mod token;
 pub(crate) use macros::OPTIONAL as OPT_MAP_TARGET;
 pub(crate) use parse::{Dialect, parse_with};
 pub use parse::{Parsed, parse};
+pub(crate) use source::SHOWN_ISSUES;
 pub use source::{Issue, Issues, Offset};
 pub use token::is_reserved;

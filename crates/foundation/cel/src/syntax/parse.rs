@@ -43,6 +43,8 @@ pub(crate) struct Dialect {
     pub(crate) lacks_lists: bool,
     /// Whether `includes` is left out, unless the environment adds it.
     pub(crate) lacks_includes: bool,
+    /// Whether a CIDR's `isMask` is left out.
+    pub(crate) lacks_is_mask: bool,
 }
 
 /// Parses an expression with a dialect's macros.

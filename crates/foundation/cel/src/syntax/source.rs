@@ -6,7 +6,7 @@ use std::fmt::{self, Write};
 pub type Offset = u32;
 
 /// The maximum number of issues reported.
-const SHOWN: usize = 100;
+pub(crate) const SHOWN_ISSUES: usize = 100;
 
 /// A compile error.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,7 +47,7 @@ impl Issues {
 
 impl fmt::Display for Issues {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (i, issue) in self.issues.iter().take(SHOWN).enumerate() {
+        for (i, issue) in self.issues.iter().take(SHOWN_ISSUES).enumerate() {
             if i > 0 {
                 f.write_char('\n')?;
             }
@@ -63,7 +63,7 @@ impl fmt::Display for Issues {
             }
             f.write_str(if before.next().is_none_or(|c| c.is_ascii()) { "^" } else { "＾" })?;
         }
-        match self.issues.len().saturating_sub(SHOWN) {
+        match self.issues.len().saturating_sub(SHOWN_ISSUES) {
             0 => Ok(()),
             more => write!(f, "\n{more} more errors were truncated"),
         }
