@@ -55,6 +55,8 @@ pub(crate) const NAME_FORMATS: Addition = Addition(34);
 pub const CEL_LISTS: Addition = Addition(34);
 /// CEL's `includes`, outside device selectors.
 pub const CEL_INCLUDES: Addition = Addition(37);
+/// CEL's `isMask` on a CIDR.
+pub const CEL_IS_MASK: Addition = Addition(38);
 
 impl Addition {
     /// Returns whether every release that the server is compatible with has it.
