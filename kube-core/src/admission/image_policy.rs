@@ -5,6 +5,7 @@ use std::{fmt, path::Path, sync::Arc, time::Duration};
 use apimachinery::{
     Str, Value,
     codec::json,
+    compatibility::Change,
     meta::{duration::GoDuration, status::Status},
     object,
     schema::DecodeError,
@@ -200,8 +201,11 @@ impl Admission for ImagePolicy {
 
 /// Builds the review spec for a pod.
 fn spec_of(pod: &Value, subresource: &str, namespace: &str) -> Value {
-    let lists: &[&str] =
-        if subresource.is_empty() { &["containers", "initContainers"] } else { &["ephemeralContainers"] };
+    let lists: &[&str] = match subresource {
+        "" if Change::ImageReviewInitContainersFirst.applies() => &["initContainers", "containers"],
+        "" => &["containers", "initContainers"],
+        _ => &["ephemeralContainers"],
+    };
     let containers =
         lists.iter().flat_map(|list| pod.at(&["spec", list]).and_then(Value::as_array).unwrap_or_default());
     let images: Vec<Value> = containers

@@ -25,6 +25,7 @@ mod plugin_config;
 mod pod_groups;
 mod pod_resize;
 mod pod_security;
+mod pod_totals;
 mod priority;
 mod quota;
 mod runtime_class;
@@ -129,7 +130,9 @@ impl<'a> PluginContext<'a> {
 }
 
 /// Feature-gated plugins and their gates.
-const GATED: [(&str, &[FeatureGate]); 7] = [
+const GATED: [(&str, &[FeatureGate]); 8] = [
+    // Its gate, ConditionalAuthorization, cannot be enabled here.
+    ("AuthorizationConditionsEnforcer", &[]),
     ("ClusterTrustBundleAttest", &[FeatureGate::ClusterTrustBundle]),
     ("PodGroupProtection", &[FeatureGate::GenericWorkload]),
     ("PodGroupWorkloadExists", &[FeatureGate::GenericWorkload]),
@@ -139,9 +142,13 @@ const GATED: [(&str, &[FeatureGate]); 7] = [
     ("PodTopologyLabels", &[FeatureGate::PodTopologyLabelsAdmission]),
 ];
 
-/// Returns whether the emulated release no longer has a plugin.
-pub fn is_removed(name: &str, features: &Features) -> bool {
-    matches!(name, "PodGroupWorkloadExists" | "JobValidation") && features.enabled(Change::WorkloadPluginsRemoved)
+/// Returns whether the emulated release lacks a plugin that another one has.
+pub fn is_absent(name: &str, features: &Features) -> bool {
+    match name {
+        "PodGroupWorkloadExists" | "JobValidation" => features.enabled(Change::WorkloadPluginsRemoved),
+        "AuthorizationConditionsEnforcer" => !features.enabled(Change::AuthorizationConditionsPlugin),
+        _ => false,
+    }
 }
 
 /// Returns whether a plugin is inactive because all of its feature gates are disabled.

@@ -4,23 +4,31 @@
 use std::collections::HashSet;
 
 use apimachinery::{
-    Value,
+    Str, Value,
+    compatibility::Change,
     fields::{items, present},
-    meta::Meta,
+    meta::{Meta, go_text::quote},
 };
+
+use crate::node_authorizer::references_of;
 
 const ANNOTATION: &str = "kubernetes.io/enforce-mountable-secrets";
 
 /// Checks that the service account lists every secret used by a new pod.
 pub(super) fn check_pod(account: &Value, pod: &Value) -> Result<(), String> {
     let Some(listed) = Listed::of(account) else { return Ok(()) };
-    for volume in items(pod, &["spec", "volumes"]) {
-        if let Some(secret) = present(volume, &["secret"]) {
-            listed.check(secret, "secretName", || "volume with".to_owned())?;
+    if Change::AllMountedSecretsListed.applies() {
+        listed.refusal(mounted_secrets(pod)).map_or(Ok(()), Err)?;
+    } else {
+        for volume in items(pod, &["spec", "volumes"]) {
+            if let Some(secret) = present(volume, &["secret"]) {
+                listed.check(secret, "secretName", || "volume with".to_owned())?;
+            }
         }
+        listed.check_containers(pod, "initContainers", "init container")?;
+        listed.check_containers(pod, "containers", "container")?;
     }
-    listed.check_containers(pod, "initContainers", "init container")?;
-    listed.check_containers(pod, "containers", "container")?;
+
     let pulled: HashSet<&str> = items(account, &["imagePullSecrets"]).iter().map(name_of).collect();
     for (i, secret) in items(pod, &["spec", "imagePullSecrets"]).iter().map(name_of).enumerate() {
         if !pulled.contains(secret) {
@@ -40,6 +48,18 @@ pub(super) fn check_ephemeral(account: &Value, pod: &Value) -> Result<(), String
     listed.check_containers(pod, "ephemeralContainers", "ephemeral container")
 }
 
+/// Returns why an update is refused, if it adds a secret that the service account does not list.
+pub(super) fn refusal_of_update(account: &Value, pod: &Value, old: &Value) -> Option<String> {
+    Listed::of(account)?.refusal(&mounted_secrets(pod) - &mounted_secrets(old))
+}
+
+/// Returns the secrets that a pod's containers and volumes use. An account lists image pull secrets separately.
+fn mounted_secrets(pod: &Value) -> HashSet<Str> {
+    let mut pod = pod.clone();
+    pod.remove_at(&["spec", "imagePullSecrets"]);
+    references_of(&pod).into_secrets()
+}
+
 /// The secrets that an account lists.
 struct Listed<'a> {
     account: &'a str,
@@ -55,6 +75,21 @@ impl<'a> Listed<'a> {
         }
         let secrets = items(account, &["secrets"]).iter().map(name_of).collect();
         Some(Listed { account: Meta::of(account).name(), secrets })
+    }
+
+    /// Returns a message that names those of the secrets that are not listed, if there are any.
+    fn refusal(&self, secrets: HashSet<Str>) -> Option<String> {
+        let mut unlisted: Vec<Str> = secrets.into_iter().filter(|name| !self.secrets.contains(name.as_str())).collect();
+        if unlisted.is_empty() {
+            return None;
+        }
+        unlisted.sort_unstable();
+
+        let names = unlisted.iter().map(|name| quote(name)).collect::<Vec<_>>().join(" ");
+        let account = self.account;
+        Some(format!(
+            "pod references secrets [{names}] which are not allowed because service account {account} does not reference them"
+        ))
     }
 
     fn check_containers(&self, pod: &Value, list: &str, what: &str) -> Result<(), String> {

@@ -1,9 +1,11 @@
 //! PodResizeValidator: allows a resize only if the resized pod fits on its node.
 
-use std::sync::Arc;
+use std::{collections::HashMap, sync::Arc};
 
 use apimachinery::{
     Value,
+    compatibility::Change,
+    fields::items,
     meta::{
         Meta, Quantity,
         status::{Cause, Status},
@@ -15,7 +17,8 @@ use registry::{
     admission::{Admission, Attributes, Operation, Steps},
 };
 
-use crate::groups::core::pods::requests;
+use super::pod_totals::desired_requests;
+use crate::groups::core::pods::{Amounts, amounts_in, requests};
 
 /// The pod resize admission plugin.
 pub(super) struct PodResize {
@@ -41,18 +44,32 @@ impl Admission for PodResize {
         let Some(node) = self.nodes.value_in_store("", node).await? else {
             return Err(a.forbidden(pod, format!("node {node:?} not found")));
         };
-        fits(pod, &node).map_err(|(cause, why)| a.forbidden(pod, why).with_cause(Cause::new(cause, "")))
+
+        let wanted = match a.old {
+            Some(old) if Change::ResizeFitsIfRequestsKept.applies() => {
+                if requests_by_holder(old) == requests_by_holder(pod) { Amounts::new() } else { desired_requests(pod) }
+            }
+            _ => requests(pod.get("spec").unwrap_or(&Value::Null)),
+        };
+        fits(&wanted, &node).map_err(|(cause, why)| a.forbidden(pod, why).with_cause(Cause::new(cause, "")))
     }
 }
 
-/// Checks that the pod would fit on the node if it ran there alone. An error has the type of its cause and a message.
-fn fits(pod: &Value, node: &Value) -> Result<(), (&'static str, String)> {
+/// Returns the requests of each container that has any, by its name, and those of the pod itself under `None`.
+fn requests_by_holder(pod: &Value) -> HashMap<Option<&str>, Amounts> {
+    let containers = ["initContainers", "containers"].into_iter().flat_map(|list| items(pod, &["spec", list]));
+    let holders = containers.chain(pod.get("spec"));
+    let all = holders.map(|holder| (holder.str_at(&["name"]), amounts_in(holder.at(&["resources", "requests"]))));
+    all.filter(|(_, requests)| !requests.is_empty()).collect()
+}
+
+/// Checks that the node supports resizes, and has what is requested. An error has the type of its cause and a message.
+fn fits(requests: &Amounts, node: &Value) -> Result<(), (&'static str, String)> {
     let meta = Meta::of(node);
     if let Some(os) = meta.label("kubernetes.io/os").filter(|os| *os != "linux") {
         let why = format!("pod resize is only supported on linux nodes, node {:?} is {os:?}", meta.name());
         return Err(("UnsupportedPlatform", why));
     }
-    let requests = requests(pod.get("spec").unwrap_or(&Value::Null));
     let zero = Quantity::parse("0").expect("zero is a quantity");
     let mut lacking = Vec::new();
     for resource in ["cpu", "memory"] {
@@ -72,7 +89,7 @@ fn fits(pod: &Value, node: &Value) -> Result<(), (&'static str, String)> {
 
 #[cfg(test)]
 mod tests {
-    use apimachinery::{array, object};
+    use apimachinery::object;
 
     use super::*;
 
@@ -80,13 +97,14 @@ mod tests {
     fn a_node_must_have_what_is_asked_for() {
         let check = |cpu: &str, os: &str, expect: Result<(), (&'static str, &str)>| {
             let requests = object! { "cpu" => cpu, "memory" => "1Gi" };
-            let containers = array![object! { "resources" => object! { "requests" => requests } }];
-            let pod = object! { "spec" => object! { "containers" => containers } };
             let node = object! {
                 "metadata" => object! { "name" => "n", "labels" => object! { "kubernetes.io/os" => os } },
                 "status" => object! { "allocatable" => object! { "cpu" => "2", "memory" => "2Gi" } },
             };
-            assert_eq!(fits(&pod, &node), expect.map_err(|(cause, why)| (cause, why.to_owned())));
+            assert_eq!(
+                fits(&amounts_in(Some(&requests)), &node),
+                expect.map_err(|(cause, why)| (cause, why.to_owned()))
+            );
         };
         check("2", "linux", Ok(()));
         let lacks = "node didn't have enough allocatable resources: cpu, requested: 3000, allocatable: 2000";

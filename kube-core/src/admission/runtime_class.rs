@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use apimachinery::{
     Value,
+    compatibility::Change,
     meta::{Quantity, refusal::RefusalCause, status::Status},
 };
 use async_trait::async_trait;
@@ -13,6 +14,7 @@ use registry::{
 };
 
 use super::{creates, toleration_coverage::merged};
+use crate::defaults::is_empty;
 
 /// The RuntimeClass plugin.
 pub(super) struct RuntimeClass {
@@ -32,7 +34,7 @@ impl Admission for RuntimeClass {
     async fn mutate(&self, a: &Attributes<'_>, pod: &mut Value, _warnings: &mut Vec<String>) -> Result<(), Status> {
         let Some(class) = self.class_of(a, pod).await? else { return Ok(()) };
         if let Some(fixed) = fixed(&class) {
-            match pod.at(&["spec", "overhead"]).filter(|own| !crate::defaults::is_empty(Some(own))) {
+            match pod.at(&["spec", "overhead"]).filter(|own| !is_empty(Some(own))) {
                 Some(own) if !same_amounts(own, fixed) => return Err(a.forbidden(pod, MISMATCH)),
                 _ => pod.set(&["spec", "overhead"], fixed.clone()),
             }
@@ -47,8 +49,10 @@ impl Admission for RuntimeClass {
 
     async fn validate(&self, a: &Attributes<'_>, pod: &Value, _warnings: &mut Vec<String>) -> Result<(), Status> {
         let class = self.class_of(a, pod).await?;
+        let empty_is_none = Change::EmptyRuntimeClassAdmitted.applies();
+        let counts = |overhead: &&Value| !(empty_is_none && is_empty(Some(*overhead)));
         let own = pod.at(&["spec", "overhead"]).filter(|own| !own.is_null());
-        match (class.as_ref().and_then(fixed), own) {
+        match (class.as_ref().and_then(fixed).filter(counts), own.filter(counts)) {
             (Some(fixed), own) if !same_amounts(own.unwrap_or(&Value::Null), fixed) => Err(a.forbidden(pod, MISMATCH)),
             (None, Some(_)) => Err(
                 a.forbidden(pod, "pod rejected: Pod Overhead set without corresponding RuntimeClass defined Overhead")
@@ -63,6 +67,9 @@ const MISMATCH: &str = "pod rejected: Pod's Overhead doesn't match RuntimeClass'
 impl RuntimeClass {
     async fn class_of(&self, a: &Attributes<'_>, pod: &Value) -> Result<Option<Value>, Status> {
         let Some(name) = pod.str_at(&["spec", "runtimeClassName"]) else { return Ok(None) };
+        if name.is_empty() && Change::EmptyRuntimeClassAdmitted.applies() {
+            return Ok(None); // validation refuses the name
+        }
         if let Some(why) = apimachinery::meta::names::unaskable_name(name) {
             return Err(a.audit.client_error(Status::unknown_error(why)));
         }

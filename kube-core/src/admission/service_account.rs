@@ -5,6 +5,7 @@ use std::{sync::Arc, time::Duration};
 
 use apimachinery::{
     Value, array,
+    compatibility::Change,
     fields::items,
     meta::{Meta, go_text::quote, names, refusal::RefusalCause, status::Status},
     object,
@@ -88,7 +89,11 @@ impl Admission for ServiceAccount {
             return mountable_secrets::check_pod(&account, pod).map_err(|why| a.forbidden(pod, why));
         }
         let account = self.account_of(a, pod).await?;
-        // Upstream does not report this as Forbidden.
+        if Change::AllMountedSecretsListed.applies() {
+            let refusal = mountable_secrets::refusal_of_update(&account, pod, a.old.unwrap_or(&Value::Null));
+            return refusal.map_or(Ok(()), |why| Err(a.forbidden(pod, why)));
+        }
+        // Earlier releases do not report this as Forbidden.
         mountable_secrets::check_ephemeral(&account, pod).map_err(|why| a.audit.client_error(Status::new(500, "", why)))
     }
 }

@@ -71,6 +71,10 @@ impl Names {
         !self.secrets.is_empty()
     }
 
+    pub(crate) fn into_secrets(self) -> HashSet<Str> {
+        self.secrets
+    }
+
     pub(crate) fn any_config_map(&self) -> bool {
         !self.config_maps.is_empty()
     }

@@ -1,7 +1,11 @@
 //! Enforces the bounds of a LimitRange, with upstream's error messages.
 
+use std::collections::HashMap;
+
 use apimachinery::{
     Str, Value,
+    compatibility::Change,
+    fields::items,
     meta::{Quantity, refusal::LimitViolation},
 };
 
@@ -20,6 +24,25 @@ struct Asked {
     limits: Amounts,
 }
 
+impl Asked {
+    fn of_container(container: &Value) -> Self {
+        let amounts = |list| amounts_in(container.at(&["resources", list]));
+        Asked { requests: amounts("requests"), limits: amounts("limits") }
+    }
+
+    fn of_pod(pod: &Value) -> Self {
+        let spec = pod.get("spec").unwrap_or(&Value::Null);
+        Asked { requests: pod_requests(spec), limits: pod_limits(spec) }
+    }
+
+    /// Returns whether a resource's request or limit is not what it was. Without `old`, all are new.
+    fn changes(&self, name: &Str, old: Option<&Asked>) -> bool {
+        old.is_none_or(|old| {
+            self.requests.get(name) != old.requests.get(name) || self.limits.get(name) != old.limits.get(name)
+        })
+    }
+}
+
 /// A violation's message and its cause.
 type Violation = (String, LimitViolation);
 
@@ -31,38 +54,46 @@ fn outside(resource: &Str, message: String) -> Violation {
     (message, LimitViolation { resource: resource.clone(), is_unset: false })
 }
 
-/// Returns a pod's limit range violations.
-pub(super) fn of_pod(range: &[Item], pod: &Value) -> Vec<Violation> {
+/// Returns a pod's limit range violations, except in the amounts that `old` has too.
+pub(super) fn of_pod(range: &[Item], pod: &Value, old: Option<&Value>) -> Vec<Violation> {
     let mut found = Vec::new();
-    let spec = pod.get("spec").unwrap_or(&Value::Null);
     for item in range {
         match item.kind.as_str() {
             "Container" => {
                 for list in ["containers", "initContainers"] {
-                    for container in spec.get(list).and_then(Value::as_array).unwrap_or_default() {
+                    let old_containers = items(old.unwrap_or(&Value::Null), &["spec", list]).iter();
+                    let old_by_name: HashMap<_, _> = old_containers.map(|old| (old.str_at(&["name"]), old)).collect();
+                    for container in items(pod, &["spec", list]) {
                         if found.len() >= MAX_VIOLATIONS {
                             return found;
                         }
-                        let amounts = |list| amounts_in(container.at(&["resources", list]));
-                        check(item, &Asked { requests: amounts("requests"), limits: amounts("limits") }, &mut found);
+                        let before = old_by_name.get(&container.str_at(&["name"])).copied().map(Asked::of_container);
+                        check(item, &Asked::of_container(container), before.as_ref(), &mut found);
                     }
                 }
             }
-            "Pod" => check(item, &Asked { requests: pod_requests(spec), limits: pod_limits(spec) }, &mut found),
+            "Pod" => check(item, &Asked::of_pod(pod), old.map(Asked::of_pod).as_ref(), &mut found),
             _ => {}
         }
     }
     found
 }
 
-/// Returns a claim's limit range violations. Only its requests are checked.
-pub(super) fn of_claim(range: &[Item], claim: &Value) -> Vec<Violation> {
-    let requests = amounts_in(claim.at(&["spec", "resources", "requests"]));
-    let asked = Asked { requests, limits: Amounts::new() };
+/// Returns a claim's limit range violations. Only its requests are checked, except those that `old` has too.
+pub(super) fn of_claim(range: &[Item], claim: &Value, old: Option<&Value>) -> Vec<Violation> {
+    let of = |claim: &Value| Asked {
+        requests: amounts_in(claim.at(&["spec", "resources", "requests"])),
+        limits: Amounts::new(),
+    };
+    let asked = of(claim);
+    let old = old.map(of);
+    let is_checked =
+        |(name, _): &(&Str, &Quantity)| !asked.requests.contains_key(*name) || asked.changes(name, old.as_ref());
+
     let mut found = Vec::new();
     for item in range.iter().filter(|item| item.kind == "PersistentVolumeClaim") {
-        found.extend(item.min.iter().filter_map(|(name, min)| below(item, name, min, &asked)));
-        for (name, max) in &item.max {
+        found.extend(item.min.iter().filter(is_checked).filter_map(|(name, min)| below(item, name, min, &asked)));
+        for (name, max) in item.max.iter().filter(is_checked) {
             let bound = format!("maximum {name} usage per {} is {max}", item.kind);
             match asked.requests.get(name) {
                 None => found.push(unset(name, format!("{bound}.  No request is specified"))),
@@ -76,10 +107,13 @@ pub(super) fn of_claim(range: &[Item], claim: &Value) -> Vec<Violation> {
     found
 }
 
-fn check(item: &Item, asked: &Asked, found: &mut Vec<Violation>) {
-    found.extend(item.min.iter().filter_map(|(name, min)| below(item, name, min, asked)));
-    found.extend(item.max.iter().filter_map(|(name, max)| above(item, name, max, asked)));
-    found.extend(item.ratio.iter().filter_map(|(name, ratio)| too_far_apart(item, name, ratio, asked)));
+fn check(item: &Item, asked: &Asked, old: Option<&Asked>, found: &mut Vec<Violation>) {
+    let is_changed = |(name, _): &(&Str, &Quantity)| asked.changes(name, old);
+    found.extend(item.min.iter().filter(is_changed).filter_map(|(name, min)| below(item, name, min, asked)));
+    found.extend(item.max.iter().filter(is_changed).filter_map(|(name, max)| above(item, name, max, asked)));
+    found.extend(
+        item.ratio.iter().filter(is_changed).filter_map(|(name, ratio)| too_far_apart(item, name, ratio, asked)),
+    );
 }
 
 fn below(item: &Item, name: &Str, min: &Quantity, asked: &Asked) -> Option<Violation> {
@@ -116,6 +150,12 @@ fn too_far_apart(item: &Item, name: &Str, ratio: &Quantity, asked: &Asked) -> Op
     if limit.is_zero() {
         return Some(unset(name, format!("{bound}, but no limit is specified or limit is 0")));
     }
+    if Change::ExactLimitRanges.applies() {
+        let provided = limit.as_f64() / request.as_f64();
+        let is_too_far = limit.exceeds_product(&request, ratio);
+        return is_too_far.then(|| outside(name, format!("{bound}, but provided ratio is {provided:.6}")));
+    }
+
     let in_milli = [&request, &limit, ratio].iter().all(|q| q.value() <= MAX_MILLI);
     let float = |q: &Quantity| if in_milli { q.milli_value() as f64 } else { q.value() as f64 };
     let provided = float(&limit) / float(&request);
@@ -126,8 +166,11 @@ fn too_far_apart(item: &Item, name: &Str, ratio: &Quantity, asked: &Asked) -> Op
     (given > allowed).then(|| outside(name, format!("{bound}, but provided ratio is {provided:.6}")))
 }
 
-/// Returns whether one quantity exceeds another, comparing milli-units where they fit.
+/// Returns whether one quantity exceeds another. Earlier releases compare milli-units where they fit.
 fn exceeds(more: &Quantity, less: &Quantity) -> bool {
+    if Change::ExactLimitRanges.applies() {
+        return more > less;
+    }
     if more.value() <= MAX_MILLI && less.value() <= MAX_MILLI {
         return more.milli_value() > less.milli_value();
     }
@@ -157,7 +200,7 @@ mod tests {
         let check = |item: &str, resources: &str, expect: &[&str]| {
             let range = range(&format!(r#"[{{"type":"Container",{item}}}]"#));
             let pod = value(&format!(r#"{{"spec":{{"containers":[{{"resources":{resources}}}]}}}}"#));
-            assert_eq!(messages(of_pod(&range, &pod)), expect);
+            assert_eq!(messages(of_pod(&range, &pod, None)), expect);
         };
         let min = r#""min":{"cpu":"100m"}"#;
         check(min, "{}", &["minimum cpu usage per Container is 100m.  No request is specified"]);
@@ -185,7 +228,7 @@ mod tests {
     fn a_pod_counts_as_a_whole_and_by_what_it_says_itself() {
         let range = range(r#"[{"type":"Pod","max":{"cpu":"2"}}]"#);
         let check = |spec: &str, expect: &[&str]| {
-            assert_eq!(messages(of_pod(&range, &value(&format!(r#"{{"spec":{spec}}}"#)))), expect);
+            assert_eq!(messages(of_pod(&range, &value(&format!(r#"{{"spec":{spec}}}"#)), None)), expect);
         };
         let two = r#""containers":[{"resources":{"limits":{"cpu":"1500m"}}},{"resources":{"limits":{"cpu":"1"}}}]"#;
         check(&format!("{{{two}}}"), &["maximum cpu usage per Pod is 2, but limit is 2500m"]);
@@ -197,7 +240,7 @@ mod tests {
         let range = range(r#"[{"type":"PersistentVolumeClaim","min":{"storage":"1Gi"},"max":{"storage":"2Gi"}}]"#);
         let check = |requests: &str, expect: &[&str]| {
             let claim = value(&format!(r#"{{"spec":{{"resources":{{"requests":{requests}}}}}}}"#));
-            assert_eq!(messages(of_claim(&range, &claim)), expect);
+            assert_eq!(messages(of_claim(&range, &claim, None)), expect);
         };
         check(r#"{"storage":"2Gi"}"#, &[]);
         check(
@@ -218,6 +261,6 @@ mod tests {
     fn the_number_of_violations_is_bounded() {
         let mut pod = value("{}");
         pod.set(&["spec", "containers"], vec![value("{}"); 2 * MAX_VIOLATIONS]);
-        assert_eq!(of_pod(&range(r#"[{"type":"Container","min":{"cpu":"1"}}]"#), &pod).len(), MAX_VIOLATIONS);
+        assert_eq!(of_pod(&range(r#"[{"type":"Container","min":{"cpu":"1"}}]"#), &pod, None).len(), MAX_VIOLATIONS);
     }
 }

@@ -6,9 +6,11 @@ use std::sync::Arc;
 
 use apimachinery::{
     Str, Value,
+    compatibility::Change,
     meta::{Meta, MetaMut, refusal::RefusalCause, status::Status},
 };
 use async_trait::async_trait;
+use generic_server::audit::Level;
 use registry::{
     Lister,
     admission::{Admission, Attributes, Operation, Steps},
@@ -19,6 +21,9 @@ use crate::groups::core::pods::{Amounts, amounts_in};
 
 /// The annotation that lists the values set by this plugin.
 const ANNOTATION: &str = "kubernetes.io/limit-ranger";
+
+/// The audit annotation that lists the values set in a resize, which cannot change a pod's annotations.
+const AUDIT_ANNOTATION: &str = "limitranger.admission.k8s.io/limit-ranger";
 
 /// The most bytes of defaults added to one pod, which is the size of the largest request body. Every container gets every
 /// default, so a small pod could otherwise grow to gigabytes.
@@ -84,20 +89,47 @@ impl Admission for LimitRanger {
             if left.is_none() {
                 return Err(a.forbidden(object, format!("LimitRange defaults exceed {MAX_DEFAULTS} bytes")));
             }
+            if let Some(old) = a.old
+                && Change::LimitRangerSparesUnchanged.applies()
+            {
+                restore_annotation(a, object, old);
+            }
         }
         Ok(())
     }
 
     async fn validate(&self, a: &Attributes<'_>, object: &Value, _warnings: &mut Vec<String>) -> Result<(), Status> {
+        let spared = if Change::LimitRangerSparesUnchanged.applies() { a.old } else { None };
         for range in self.ranges.in_namespace(a.namespace).await? {
-            let found =
-                if a.is_of("", "pods") { bounds::of_pod(&range, object) } else { bounds::of_claim(&range, object) };
+            let found = if a.is_of("", "pods") {
+                bounds::of_pod(&range, object, spared)
+            } else {
+                bounds::of_claim(&range, object, spared)
+            };
             if !found.is_empty() {
                 let (messages, violations) = found.into_iter().unzip();
                 return Err(a.forbidden(object, aggregated(messages)).because(|| RefusalCause::LimitRange(violations)));
             }
         }
         Ok(())
+    }
+}
+
+/// Gives a resized pod its earlier annotation back, and records the new one in the audit log.
+fn restore_annotation(a: &Attributes<'_>, pod: &mut Value, old: &Value) {
+    let before = Meta::of(old).annotation(ANNOTATION);
+    let now = Meta::of(pod).annotation(ANNOTATION).unwrap_or_default();
+    if now == before.unwrap_or_default() {
+        return;
+    }
+    if !now.is_empty() {
+        a.annotate(Level::Metadata, AUDIT_ANNOTATION, now);
+    }
+
+    if let Some(before) = before {
+        MetaMut::of(pod).set_annotation(ANNOTATION, before);
+    } else {
+        MetaMut::of(pod).remove_annotation(ANNOTATION);
     }
 }
 

@@ -87,22 +87,31 @@ impl Audiences {
             [one] => one.as_str().unwrap_or_default(),
             _ => return Err(a.forbidden(request, "node may only request 0 or 1 audiences")),
         };
-        match self.is_named(pod, audience).await {
+        let unresolved = match self.is_named(pod, audience).await {
             Ok(true) => return Ok(()),
-            Ok(false) => {}
+            Ok(false) => None,
             Err(faults) => {
                 let retry = faults.iter().find(|fault| fault.retry_after().is_some()).cloned();
                 let why = aggregated(faults.into_iter().map(|fault| fault.message).collect());
                 let refusal = || a.forbidden(request, format!("error validating audience {}: {why}", quote(audience)));
-                return Err(retry.unwrap_or_else(refusal));
+                let refusal = retry.unwrap_or_else(refusal);
+                if !self.claims.settings().features.enabled(Change::AudienceGrantedDespiteVolumes) {
+                    return Err(refusal);
+                }
+                Some(refusal)
             }
-        }
+        };
+
         let info = resource_info(VERB, GvrRef::new("", "v1", audience));
         let info = RequestInfo { namespace: a.namespace.into(), name: a.name.into(), ..info };
         let decision = auth::decide(&*self.authorizer, &info, a.user).await?;
         if decision.is_allowed() {
             return Ok(());
         }
+        if let Some(refusal) = unresolved {
+            return Err(refusal);
+        }
+
         let (audience, user) = (quote(audience), &a.user.name);
         let (prefix, subject) = match self.claims.settings().features.enabled(Change::ShortAudienceRefusal) {
             true => (String::new(), format!("audience {audience}")),

@@ -9,6 +9,7 @@ use apimachinery::{
 };
 
 use crate::{
+    admission::pod_totals::{PodTotals, container_statuses, is_infeasible},
     groups::core::pods::{Amounts, add, amounts_in, is_pod_level, pod_amounts, raise},
     validation::{is_extended_resource, is_native},
 };
@@ -54,10 +55,16 @@ pub(super) fn check_named(bounded: &BTreeSet<&Str>, pod: &Value) -> Result<(), S
         let amounts = spec.at(&["resources", list]).and_then(Value::as_object);
         amounts.is_some_and(|amounts| amounts.keys().any(|name| is_pod_level(name)))
     };
+    let mut required: Vec<&Str> = bounded.iter().copied().filter(|name| REQUIRED.contains(&name.as_str())).collect();
     if says_itself("requests") || says_itself("limits") {
-        return Ok(());
+        if !Change::QuotaNeedsEachResource.applies() {
+            return Ok(());
+        }
+        let amounts = |list| amounts_in(spec.at(&["resources", list]));
+        let own = usage_of(&amounts("requests"), &amounts("limits"));
+        required.retain(|name| !own.contains_key(*name));
     }
-    let required: Vec<&Str> = bounded.iter().copied().filter(|name| REQUIRED.contains(&name.as_str())).collect();
+
     let mut missing: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     for list in ["containers", "initContainers"] {
         for container in spec.get(list).and_then(Value::as_array).unwrap_or_default() {
@@ -79,18 +86,29 @@ pub(super) fn check_named(bounded: &BTreeSet<&Str>, pod: &Value) -> Result<(), S
     Err(format!("must specify {}", told.collect::<Vec<_>>().join("; ")))
 }
 
-/// Returns a pod's container statuses by name. The first duplicate wins.
-fn given(pod: &Value) -> HashMap<Option<&str>, &Value> {
-    let lists = ["initContainerStatuses", "containerStatuses"].map(|list| pod.at(&["status", list]));
-    let statuses = lists.into_iter().flatten().filter_map(Value::as_array).flat_map(|list| list.iter().rev());
-    statuses.map(|status| (status.str_at(&["name"]), status)).collect()
-}
-
 /// Returns a non-terminal pod's usage. With `resizes`, node-allocated resources also count.
 pub(super) fn usage(pod: &Value, resizes: bool) -> Amounts {
+    let (mut requests, mut limits) = if Change::PodLevelQuotaUsage.applies() {
+        let totals = PodTotals::of(pod);
+        (totals.requests(), totals.limits())
+    } else {
+        totals_by_containers(pod, resizes)
+    };
+
+    let overhead = amounts_in(pod.at(&["spec", "overhead"]));
+    add(&mut requests, &overhead);
+    for (name, limit) in limits.iter_mut().filter(|(_, limit)| !limit.is_zero()) {
+        if let Some(more) = overhead.get(name) {
+            limit.add(more);
+        }
+    }
+    usage_of(&requests, &limits)
+}
+
+/// Returns a pod's requests and limits as releases before 1.38 count them, which ignore the totals in its status.
+fn totals_by_containers(pod: &Value, resizes: bool) -> (Amounts, Amounts) {
     let spec = pod.get("spec").unwrap_or(&Value::Null);
-    let overhead = amounts_in(spec.get("overhead"));
-    let given = if resizes { given(pod) } else { HashMap::new() };
+    let given = if resizes { container_statuses(pod) } else { HashMap::new() };
     let infeasible = is_infeasible(pod);
     let of =
         |container: &Value, kind| of_container(infeasible, container, given.get(&container.str_at(&["name"])), kind);
@@ -98,15 +116,7 @@ pub(super) fn usage(pod: &Value, resizes: bool) -> Amounts {
         true => of_pod(infeasible, spec, &given, kind),
         false => pod_amounts(spec, kind, &|container| of(container, kind)),
     };
-    let mut requests = total("requests");
-    add(&mut requests, &overhead);
-    let mut limits = total("limits");
-    for (name, limit) in limits.iter_mut().filter(|(_, limit)| !limit.is_zero()) {
-        if let Some(more) = overhead.get(name) {
-            limit.add(more);
-        }
-    }
-    usage_of(&requests, &limits)
+    (total("requests"), total("limits"))
 }
 
 /// Returns the largest of a pod's desired, allocated and actuated totals. Unlike a sum of [`of_container`], it does not
@@ -146,14 +156,6 @@ fn of_container(infeasible: bool, container: &Value, status: Option<&&Value>, ki
         raise(&mut given, &asked);
     }
     given
-}
-
-/// Returns whether the node has marked the pod's resize as infeasible.
-fn is_infeasible(pod: &Value) -> bool {
-    let conditions = pod.at(&["status", "conditions"]).and_then(Value::as_array).unwrap_or_default();
-    conditions.iter().any(|condition| {
-        condition.str_at(&["type"]) == Some("PodResizePending") && condition.str_at(&["reason"]) == Some("Infeasible")
-    })
 }
 
 /// Maps requests and limits to their quota entry names.

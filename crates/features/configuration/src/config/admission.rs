@@ -6,7 +6,7 @@ use admission::PluginConfig;
 use apimachinery::{config::suggestion, go_text::quote};
 use authz::config::AuthorizerType;
 use flags::Parsed;
-use kube_core::admission::{PluginOptions, is_idle, is_removed};
+use kube_core::admission::{PluginOptions, is_absent, is_idle};
 use registry::features::GateState;
 
 use super::{Authorization, Findings, admission_file, manifests, plugin_files};
@@ -24,7 +24,7 @@ const fn row(name: &'static str, default: bool) -> Plugin {
 
 /// Every admission plugin, in the order in which they run.
 #[rustfmt::skip]
-static PLUGINS: [Plugin; 41] = [
+static PLUGINS: [Plugin; 42] = [
     row("AlwaysAdmit", false),
     row("NamespaceAutoProvision", false),
     row("NamespaceLifecycle", true),
@@ -63,6 +63,7 @@ static PLUGINS: [Plugin; 41] = [
     row("MutatingAdmissionPolicy", true),
     row("MutatingAdmissionWebhook", true),
     row("ValidatingAdmissionPolicy", true),
+    row("AuthorizationConditionsEnforcer", true),
     row("ValidatingAdmissionWebhook", true),
     row("ResourceQuota", true),
     row("AlwaysDeny", false),
@@ -102,7 +103,7 @@ impl Admission {
             );
         }
         let features = features.features();
-        let known = || PLUGINS.iter().filter(|plugin| !is_removed(plugin.name, &features));
+        let known = || PLUGINS.iter().filter(|plugin| !is_absent(plugin.name, &features));
         let lists =
             [("enable-admission-plugins", &on), ("disable-admission-plugins", &off), ("admission-control", &exactly)];
         for (flag, list) in lists {
