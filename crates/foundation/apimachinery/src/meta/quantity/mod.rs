@@ -125,8 +125,7 @@ impl Quantity {
     }
 
     /// Like [`Quantity::scaled`], but `None` if the result does not fit.
-    #[doc(hidden)]
-    pub fn checked_scaled(&self, scale: i32) -> Option<i64> {
+    fn checked_scaled(&self, scale: i32) -> Option<i64> {
         if self.is_zero() {
             return Some(0);
         }
@@ -421,6 +420,8 @@ mod tests {
         };
         assert_eq!(before_and_after(beyond_suffixes), ["1024Ei", "1180591620717411303424"]);
         assert_eq!(before_and_after(|| read("9223372036854775808").wrapping_scaled(0)), [i64::MIN, i64::MAX]);
+        assert_eq!(before_and_after(|| read("9223372036854776").has_fractional_bytes()), [true, false]);
+        assert_eq!(before_and_after(|| read("1999900u").has_fractional_bytes()), [false, true]);
         assert_eq!(before_and_after(|| read("0e400").as_f64().is_nan()), [true, false]);
     }
 

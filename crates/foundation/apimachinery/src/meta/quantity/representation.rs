@@ -1,6 +1,6 @@
 //! What depends on how Go holds a quantity, and not only on its value.
 
-use super::Quantity;
+use super::{MILLI, Quantity};
 use crate::compatibility::Change;
 
 const NANO: i32 = -9;
@@ -25,6 +25,20 @@ impl Quantity {
                 nanos / unit + i64::from(nanos % unit != 0)
             }
         }
+    }
+
+    /// Returns whether upstream finds a fraction of a byte in this amount.
+    #[doc(hidden)]
+    pub fn has_fractional_bytes(&self) -> bool {
+        if Change::ExactQuantities.applies() { !self.is_whole() } else { self.wrapping_scaled(MILLI) % 1000 != 0 }
+    }
+
+    /// Returns whether upstream finds this amount divisible by a positive size.
+    #[doc(hidden)]
+    pub fn is_multiple_of(&self, size: i64) -> bool {
+        let units =
+            if Change::ExactQuantities.applies() { self.checked_scaled(0) } else { Some(self.wrapping_scaled(0)) };
+        units.is_some_and(|units| units % size == 0)
     }
 
     /// Returns whether Go holds this quantity exactly as it holds the one that it reads back from storage.
