@@ -292,7 +292,7 @@ fn fraction(amounts: &Field<'_>, resource: &str, notes: &mut Notes) {
     // Other quantities are whole, and too small for their thousandths to overflow.
     if (amount.text().len() > 7 || amount.text().contains(['m', 'u', 'n', 'e', 'E', 'P', 'T', '.']))
         && let Ok(quantity) = Quantity::from_value(amount.value())
-        && quantity.wrapping_scaled(apimachinery::meta::quantity::MILLI) % 1000 != 0
+        && quantity.has_fractional_bytes()
     {
         let shown = quote(&quantity.text());
         notes.add(&amount, format_args!("fractional byte value {shown} is invalid, must be an integer"));

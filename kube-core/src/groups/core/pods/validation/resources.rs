@@ -121,9 +121,7 @@ fn pages(name: &str, quantity: &Quantity, place: &Field<'_>, scope: &Scope<'_>, 
 
 fn is_whole_pages(name: &str, quantity: &Quantity) -> bool {
     let size = name.strip_prefix(HUGE_PAGES).and_then(|size| Quantity::parse(size).ok());
-    size.is_some_and(|size| {
-        size.sign() > 0 && size.milli_value() % 1000 == 0 && quantity.wrapping_scaled(0) % size.value() == 0
-    })
+    size.is_some_and(|size| size.sign() > 0 && size.milli_value() % 1000 == 0 && quantity.is_multiple_of(size.value()))
 }
 
 /// Returns whether a spec requests a fractional number of huge pages.
