@@ -118,8 +118,14 @@ pub(super) fn adds_beyond(pod: &Pod<'_>, allowed: &[&str]) -> Option<String> {
 
 pub(super) fn host_namespaces(pod: &Pod<'_>) -> Option<Finding> {
     let shares = |name: &&str| pod.spec.get(name).and_then(Value::as_bool) == Some(true);
-    let shared: Vec<String> =
+    let mut shared: Vec<String> =
         ["hostNetwork", "hostPID", "hostIPC"].iter().filter(|n| shares(n)).map(|name| format!("{name}=true")).collect();
+
+    let named = pod.named(|container| container.get("hostCgroupNamespace").and_then(Value::as_bool) == Some(true));
+    if !named.is_empty() {
+        shared.push(format!("{} must not set hostCgroupNamespace=true", containers(&named)));
+    }
+
     if shared.is_empty() { None } else { found("host namespaces", shared.join(", ")) }
 }
 

@@ -80,7 +80,7 @@ const fn restricted(name: &'static str, versions: &'static [(u32, CheckPod)], re
 }
 
 /// Every check, in reporting order.
-const CHECKS: [Check; 19] = [
+const CHECKS: [Check; 20] = [
     baseline("appArmorProfile", &[(0, b::app_armor)]),
     baseline("capabilities_baseline", &[(0, b::capabilities)]),
     baseline("hostNamespaces", &[(0, b::host_namespaces)]),
@@ -98,6 +98,7 @@ const CHECKS: [Check; 19] = [
     baseline("windowsHostProcess", &[(0, b::host_process)]),
     restricted("allowPrivilegeEscalation", &[(8, r::escalation), (25, r::escalation_25)], ""),
     restricted("capabilities_restricted", &[(22, r::capabilities), (25, r::capabilities_25)], "capabilities_baseline"),
+    restricted("cgroupOptions", &[(0, r::cgroup_options)], ""),
     restricted("procMount_restricted", &[(35, b::proc_mount)], "procMount"),
     restricted("restrictedVolumes", &[(0, r::volumes)], "hostPathVolumes"),
     restricted("runAsNonRoot", &[(0, r::non_root), (35, r::non_root_35)], ""),
@@ -219,6 +220,25 @@ mod tests {
         check(Level::Baseline, Version::Minor(28), sysctls, &forbidden(some));
         check(Level::Baseline, Version::Minor(31), sysctls, &forbidden("net.ipv4.tcp_rmem"));
         check(Level::Baseline, Version::Minor(32), sysctls, "");
+    }
+
+    #[test]
+    fn every_version_checks_cgroups() {
+        let shared = r#"{"spec":{"hostPID":true,"initContainers":[{"name":"a","hostCgroupNamespace":true}],
+            "containers":[{"name":"b","hostCgroupNamespace":false}],
+            "ephemeralContainers":[{"name":"c","hostCgroupNamespace":true}]}}"#;
+        let found = r#"host namespaces (hostPID=true, containers "a", "c" must not set hostCgroupNamespace=true)"#;
+        check(Level::Baseline, Version::Minor(0), shared, found);
+        check(Level::Baseline, Version::Latest, shared, found);
+
+        let writable = r#"{"spec":{"securityContext":{"runAsNonRoot":true},"containers":[
+            {"name":"a","securityContext":{"cgroupOptions":{"mountMode":"ReadWrite"}}},
+            {"name":"b","securityContext":{"cgroupOptions":{"mountMode":"ReadOnly"}}},
+            {"name":"c","securityContext":{"cgroupOptions":{}}}]}}"#;
+        let found =
+            r#"cgroupOptions (container "a" must not set securityContext.cgroupOptions.mountMode to "ReadWrite")"#;
+        check(Level::Baseline, Version::Latest, writable, "");
+        check(Level::Restricted, Version::Minor(0), writable, found);
     }
 
     #[test]

@@ -55,6 +55,22 @@ fn flag(holder: &Value, member: &str) -> Option<bool> {
     context(holder, &[member])?.as_bool()
 }
 
+pub(super) fn cgroup_options(pod: &Pod<'_>) -> Option<Finding> {
+    fn writable_mode(container: &Value) -> Option<&str> {
+        context(container, &["cgroupOptions", "mountMode"])?.as_str().filter(|mode| *mode != "ReadOnly")
+    }
+
+    let named = pod.named(|container| writable_mode(container).is_some());
+    if named.is_empty() {
+        return None;
+    }
+
+    let modes: BTreeSet<&str> = pod.containers.iter().filter_map(|container| writable_mode(container)).collect();
+    let modes = quoted(&Vec::from_iter(modes));
+    let detail = format!("{} must not set securityContext.cgroupOptions.mountMode to {modes}", containers(&named));
+    found("cgroupOptions", detail)
+}
+
 pub(super) fn escalation(pod: &Pod<'_>) -> Option<Finding> {
     let named = pod.named(|container| flag(container, "allowPrivilegeEscalation") != Some(false));
     if named.is_empty() {

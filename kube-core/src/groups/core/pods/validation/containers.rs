@@ -90,6 +90,7 @@ pub(super) fn ephemeral(containers: &Field<'_>, scope: &Scope<'_>, errors: &mut 
                 held.forbidden(NOT_IN_EPHEMERAL, errors);
             }
         }
+        container.at("securityContext").at("cgroupOptions").forbid(NOT_IN_EPHEMERAL, errors);
         container.at("volumeMounts").each(|mount| {
             for member in ["subPath", "subPathExpr"] {
                 if !mount.at(member).is_empty() {
@@ -113,6 +114,7 @@ const FORBIDDEN_IN_EPHEMERAL: &[&str] = &[
     "readinessProbe",
     "startupProbe",
     "lifecycle",
+    "hostCgroupNamespace",
 ];
 
 fn common(container: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
