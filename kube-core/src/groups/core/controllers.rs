@@ -2,6 +2,7 @@
 
 use apimachinery::{
     Value,
+    compatibility::Change,
     meta::{FieldError, names},
 };
 use registry::resource::WriteContext;
@@ -30,9 +31,9 @@ pub(super) const REPLICATION_CONTROLLERS: Rules = Rules::WORKLOAD
     .status_update(|_, new, _| labels(new))
     .validate_status(check_status)
     .warn(|features, new, old| match old {
-        // As upstream, an update warns about the template that it replaces.
-        Some(old) => warnings(features, old, Some(new)),
-        None => warnings(features, new, None),
+        // As upstream before 1.38, an update warns about the template that it replaces.
+        Some(old) if !features.enabled(Change::NewControllerTemplateWarnings) => warnings(features, old, Some(new)),
+        _ => warnings(features, new, old),
     });
 
 /// The rules for pod templates.
@@ -72,10 +73,15 @@ fn replication_controller(controller: &mut Value) {
 
 fn check_controller(controller: &Field<'_>, old: Option<&Field<'_>>, errors: &mut Errors) {
     let spec = controller.at("spec");
-    spec.at("minReadySeconds").non_negative(errors);
+    let checks_counts = !errors.enabled(Change::DeclaredControllerCounts);
+    if checks_counts {
+        spec.at("minReadySeconds").non_negative(errors);
+    }
     let (selector, pods) = (spec.at("selector"), spec.at("template"));
     selector.is_given(errors);
-    spec.at("replicas").non_negative(errors);
+    if checks_counts {
+        spec.at("replicas").non_negative(errors);
+    }
     if !pods.is_set() {
         pods.required("", errors);
         return;

@@ -51,7 +51,11 @@ pub(super) fn changes(_cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, 
         then if then != cidrs.len() => 1,
         then => (0..then).filter(|i| cidrs.index(*i).value() != old_cidrs.index(*i).value()).count(),
     };
-    (0..changed).for_each(|_| cidrs.forbidden(format!("node updates may not change podCIDR {ONLY_ONCE}"), errors));
+    if changed > 0 && cidrs.is_empty() && errors.enabled(Change::ClearedPodCIDRs) {
+        cidrs.invalid_as(Value::Null, "field cannot be cleared once set", errors);
+    } else {
+        (0..changed).for_each(|_| cidrs.forbidden(format!("node updates may not change podCIDR {ONLY_ONCE}"), errors));
+    }
     let (provider, old_provider) = (spec.at("providerID"), before.at("providerID"));
     if !old_provider.is_empty() && provider.text() != old_provider.text() {
         if errors.enabled(Change::DeclarativeWording) {

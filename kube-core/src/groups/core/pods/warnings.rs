@@ -4,6 +4,7 @@ use std::collections::{HashMap, HashSet};
 
 use apimachinery::{
     Value,
+    compatibility::Change,
     fields::{has, items, text},
     meta::{Quantity, go_text::quote, ip, names},
     value::Path,
@@ -147,6 +148,9 @@ pub(crate) fn renamed(label: &str) -> Option<&'static str> {
         }
         "app.kubernetes.io/created-by" => "deprecated since v1.9",
         "scheduler.alpha.kubernetes.io/preferAvoidPods" => "deprecated since v1.22; use Taints and Tolerations instead",
+        "node-role.kubernetes.io/master" if Change::DatedMasterLabelWarning.applies() => {
+            r#"deprecated since v1.20; use "node-role.kubernetes.io/control-plane" instead"#
+        }
         "node-role.kubernetes.io/master" => r#"use "node-role.kubernetes.io/control-plane" instead"#,
         _ => return None,
     })

@@ -11,7 +11,7 @@ use apimachinery::{
 /// list. `&` precedes a type that has JSON names and omits what is unset.
 const TYPES: &str = include_str!("internal.txt");
 /// The definitions that later releases changed, newest first.
-const REVISIONS: [(u32, &str); 1] = [(37, include_str!("internal-1.37.txt"))];
+const REVISIONS: [(u32, &str); 2] = [(38, include_str!("internal-1.38.txt")), (37, include_str!("internal-1.37.txt"))];
 
 /// Formats a value of the given type for an error.
 pub(crate) fn shown(kind: &str, value: &Value) -> BadValue {

@@ -28,7 +28,7 @@ use crate::{
 };
 
 /// The container status lists and their corresponding spec lists.
-const STATUSES: [(&str, &str); 3] = [
+pub(super) const STATUSES: [(&str, &str); 3] = [
     ("containerStatuses", "containers"),
     ("initContainerStatuses", "initContainers"),
     ("ephemeralContainerStatuses", "ephemeralContainers"),

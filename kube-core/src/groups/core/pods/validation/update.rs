@@ -4,6 +4,7 @@ use std::collections::{HashMap, HashSet};
 
 use apimachinery::{
     Value,
+    compatibility::Change,
     fields::{has, items, text},
     meta::names,
 };
@@ -11,6 +12,7 @@ use apimachinery::{
 use super::{
     annotations, containers, internal, scheduling,
     scope::{Scope, name},
+    status::STATUSES,
 };
 use crate::validation::{Errors, Field};
 
@@ -19,6 +21,11 @@ const UPDATABLE: &str = "pod updates may not change fields other than `spec.cont
                          `spec.initContainers[*].image`,`spec.activeDeadlineSeconds`,\
                          `spec.tolerations` (only additions to existing tolerations),\
                          `spec.terminationGracePeriodSeconds` (allow it to be set to 1 if it was previously negative)";
+
+/// The end of [`UPDATABLE`], since [`Change::SchedulingFieldsNamedMutable`].
+const UPDATABLE_WHILE_GATED: &str = ",`spec.schedulingGates` (only deletions of existing scheduling gates),\
+                                     `spec.nodeSelector` (only additions, and only while the pod has scheduling gates),\
+                                     `spec.affinity.nodeAffinity` (only while the pod has scheduling gates)";
 
 /// Validates an update's changes, after the new pod has been validated on its own.
 pub(super) fn changes(new: &Field<'_>, old: &Value, scope: &Scope<'_>, errors: &mut Errors) {
@@ -130,7 +137,8 @@ fn spec_changes(spec: &Field<'_>, old: &Value, errors: &mut Errors) {
     }
     if !rest.semantic_eq(old) {
         let difference = super::diff::between(&internal::pretty_spec(old), &internal::pretty_spec(&rest));
-        spec.forbidden(format!("{UPDATABLE}\n{difference}"), errors);
+        let while_gated = if errors.enabled(Change::SchedulingFieldsNamedMutable) { UPDATABLE_WHILE_GATED } else { "" };
+        spec.forbidden(format!("{UPDATABLE}{while_gated}\n{difference}"), errors);
     }
 }
 
@@ -227,4 +235,32 @@ pub(crate) fn ephemeral_containers(pod: &Field<'_>, old: &Value, errors: &mut Er
             Some(_) => {}
         }
     }
+
+    if errors.enabled(Change::EphemeralNameReuse) {
+        names_without_status(&spec, old, errors);
+    }
+}
+
+/// Validates that no added ephemeral container has the name of a container status, since kubelets track both by name.
+fn names_without_status(spec: &Field<'_>, old: &Value, errors: &mut Errors) {
+    let existing: HashSet<&str> = items(old, &["spec", "ephemeralContainers"]).iter().map(name).collect();
+    let reported: HashSet<&str> =
+        STATUSES.into_iter().flat_map(|(statuses, _)| items(old, &["status", statuses])).map(name).collect();
+    let mut uses: HashMap<&str, usize> = HashMap::new();
+    for container in super::scope::containers(spec.value()) {
+        *uses.entry(name(container)).or_default() += 1;
+    }
+
+    spec.at("ephemeralContainers").each(|container| {
+        let added = name(container.value());
+        // A name that the spec has twice is already reported as a duplicate.
+        if reported.contains(added) && !existing.contains(added) && uses.get(added) == Some(&1) {
+            let shown = apimachinery::meta::go_text::quote(added);
+            let detail = format!(
+                "a status for container {shown} is still present; the name may not be reused until the previous \
+                 container's status is removed"
+            );
+            container.at("name").forbidden(detail, errors);
+        }
+    });
 }
