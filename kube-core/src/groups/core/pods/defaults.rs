@@ -1,9 +1,9 @@
 //! Defaults of pods and of pod templates.
 
-use apimachinery::{Value, array, meta::MetaMut, object};
+use apimachinery::{Str, Value, array, compatibility::Change, meta::MetaMut, object};
 
-use super::{image, volumes};
-use crate::defaults::{each, each_written, fill, is_empty, is_written, number, part, pointer, round, text, within};
+use super::{image, resources::is_limit_only, volumes};
+use crate::defaults::{each, each_written, is_empty, is_written, number, part, pointer, round, set_all, text, within};
 
 /// Applies defaults to a pod: those shared with templates and the pod-only ones.
 pub(crate) fn pod(pod: &mut Value) {
@@ -33,7 +33,7 @@ pub(super) fn pod_with(pod: &mut Value, pod_level: fn(&mut Value)) {
 fn spec_of_pod(spec: &mut Value, pod_level: fn(&mut Value)) {
     // Requests default to limits only on pods, so a template's limits can change independently of its requests.
     for list in ["containers", "initContainers"] {
-        each_written(spec, list, |container| within(container, "resources", |r| fill(r, "limits", "requests")));
+        each_written(spec, list, |container| within(container, "resources", requests_from_limits));
     }
     pod_level(spec);
     pointer(spec, "enableServiceLinks", true);
@@ -47,6 +47,17 @@ fn spec_of_pod(spec: &mut Value, pod_level: fn(&mut Value)) {
     if spec.get("terminationGracePeriodSeconds").and_then(Value::as_i64).is_some_and(|seconds| seconds < 0) {
         spec.set(&["terminationGracePeriodSeconds"], 1);
     }
+}
+
+/// Defaults a container's requests to its limits.
+fn requests_from_limits(resources: &mut Value) {
+    let Some(limits) = resources.get("limits").and_then(Value::as_object) else { return };
+    let needs_request = |name: &Str| {
+        resources.at(&["requests", name.as_str()]).is_none()
+            && !(is_limit_only(name) && Change::LimitOnlyResources.applies())
+    };
+    let missing = limits.iter().filter(|(name, _)| needs_request(name)).cloned().collect();
+    set_all(resources, &["requests"], missing);
 }
 
 /// Rounds the amounts in the status of a pod or container.
@@ -113,7 +124,7 @@ fn pod_spec(spec: &mut Value) {
 
 /// Syncs the two service account fields. The legacy one applies if the new one is unset, and both are written.
 pub(crate) fn service_account(spec: &mut Value) {
-    let name = |spec: &Value, key: &str| spec.str_at(&[key]).filter(|s| !s.is_empty()).map(apimachinery::Str::from);
+    let name = |spec: &Value, key: &str| spec.str_at(&[key]).filter(|s| !s.is_empty()).map(Str::from);
     let (new, old) = (name(spec, "serviceAccountName"), name(spec, "serviceAccount"));
     match (&new, &old) {
         (Some(name), _) if new != old => {
@@ -128,14 +139,14 @@ pub(crate) fn service_account(spec: &mut Value) {
 
 /// Syncs the singular address with the first list item. The singular field wins, because older clients set only that.
 fn addresses(status: &mut Value, single: &str, list: &str) {
-    let one = status.str_at(&[single]).filter(|s| !s.is_empty()).map(apimachinery::Str::from);
+    let one = status.str_at(&[single]).filter(|s| !s.is_empty()).map(Str::from);
     let first = status.get(list).and_then(Value::as_array).and_then(|l| l.first()).and_then(|v| v.str_at(&["ip"]));
     match (one, first) {
         (Some(one), first) if first != Some(one.as_str()) => {
             status.make_object().insert(list, array![object! { "ip" => one }]);
         }
         (None, Some(first)) => {
-            let first = apimachinery::Str::from(first);
+            let first = Str::from(first);
             status.make_object().insert(single, first);
         }
         _ => {}

@@ -5,10 +5,7 @@ use std::collections::BTreeMap;
 use apimachinery::{Map, Str, Value, compatibility::Change, fields::items, meta::quantity::Quantity};
 use registry::features::{FeatureGate, Features};
 
-use crate::{
-    defaults::{is_empty, set_all},
-    strategy::restore,
-};
+use crate::{defaults::set_all, strategy::restore};
 
 /// The gate that defaults pod-level resources after admission, when all containers are known.
 pub(super) const LATE_DEFAULTS: FeatureGate = FeatureGate::PodLevelResourcesFixDefaulting;
@@ -112,22 +109,37 @@ fn restricted(all: &Amounts, named: &Amounts) -> Amounts {
     named.keys().filter_map(|name| Some((name.clone(), all.get(name)?.clone()))).collect()
 }
 
+fn is_compute(name: &str) -> bool {
+    name == "cpu" || name == "memory"
+}
+
 /// Returns whether a resource may be specified at the pod level.
 pub(crate) fn is_pod_level(name: &str) -> bool {
     name == "cpu" || name == "memory" || name.starts_with("hugepages-")
 }
 
+/// Returns whether a resource can be limited but not requested, since [`Change::LimitOnlyResources`].
+pub(crate) fn is_limit_only(name: &str) -> bool {
+    name == "swap" || name == "pids"
+}
+
+/// Returns whether a spec has pod-level resources that are counted in place of its containers'.
+pub(super) fn has_pod_level(features: &Features, spec: &Value) -> bool {
+    let counts = |name: &Str| is_pod_level(name) || !features.enabled(Change::LimitOnlyResources);
+    let lists = ["requests", "limits"].into_iter().filter_map(|list| spec.at(&["resources", list])?.as_object());
+    lists.flat_map(Map::keys).any(counts)
+}
+
 /// Completes the pod-level resources of a pod that has some, on creation and on resize.
 pub(super) fn default_late(features: &Features, pod: &mut Value) {
-    let has_own = ["requests", "limits"].into_iter().any(|list| !is_empty(pod.at(&["spec", "resources", list])));
-    if has_own
+    if pod.get("spec").is_some_and(|spec| has_pod_level(features, spec))
         && features.enabled(LATE_DEFAULTS)
         && features.enabled(FeatureGate::PodLevelResources)
         && let Some(spec) = pod.get_mut("spec")
     {
         default_pod_huge_pages(spec);
         default_pod_requests(spec);
-        default_pod_limits(spec);
+        default_pod_limits(features, spec);
     }
 }
 
@@ -139,12 +151,15 @@ pub(super) fn keep_pod_level(features: &Features, new: &mut Value, old: &Value) 
 }
 
 /// Defaults the limit of each requested resource that every container limits: to their sum, or to a higher request.
-fn default_pod_limits(spec: &mut Value) {
+fn default_pod_limits(features: &Features, spec: &mut Value) {
     let mut sums = container_limits(spec);
     let mut added = Vec::new();
     for (name, request) in amounts(spec, "requests") {
         let path = ["resources", "limits", name.as_str()];
-        let all_limit = super::validation::scope::containers(spec).all(|container| container.at(&path).is_some());
+        let zero_is_unset = features.enabled(Change::ZeroLimitIsUnset) && is_compute(&name);
+        let is_unset = |limit: &Value| zero_is_unset && Quantity::from_value(limit).is_ok_and(|it| it.is_zero());
+        let all_limit = super::validation::scope::containers(spec)
+            .all(|container| container.at(&path).is_some_and(|limit| !is_unset(limit)));
         if all_limit
             && is_pod_level(&name)
             && spec.at(&path).is_none()
@@ -219,11 +234,12 @@ pub(crate) fn qos_class_with(features: &Features, spec: &Value) -> &'static str 
     if !features.enabled(Change::ComputedQOSClass) {
         return qos_class(spec);
     }
-    let has_own = match features.enabled(FeatureGate::PodLevelResourcesFixKubeletQOSClass) {
-        true => {
-            ["requests", "limits"].into_iter().any(|list| amounts(spec, list).keys().any(|name| is_pod_level(name)))
-        }
-        false => spec.get("resources").is_some_and(|resources| !resources.is_null()),
+    let decides_class: fn(&str) -> bool =
+        if features.enabled(Change::QOSFromComputeResources) { is_compute } else { is_pod_level };
+    let has_own = if features.enabled(FeatureGate::PodLevelResourcesFixKubeletQOSClass) {
+        ["requests", "limits"].into_iter().any(|list| amounts(spec, list).keys().any(|name| decides_class(name)))
+    } else {
+        spec.get("resources").is_some_and(|resources| !resources.is_null())
     };
     let holders: Vec<&Value> = match has_own && features.enabled(FeatureGate::PodLevelResources) {
         true => vec![spec],

@@ -1,10 +1,14 @@
 //! Validates resources of containers and pods: requests, limits and claims.
 
+use std::ops::RangeInclusive;
+
 use apimachinery::{
     Value,
-    fields::{items, text},
+    compatibility::Change,
+    fields::{has, items, text},
     meta::{field_error::FieldError, names, quantity::Quantity},
 };
+use registry::features::FeatureGate;
 
 use super::scope::{Scope, containers, name};
 use crate::{
@@ -21,6 +25,10 @@ pub(super) fn of_container(resources: &Field<'_>, scope: &Scope<'_>, errors: &mu
 
 /// Validates pod overhead, using the rules for limits.
 pub(super) fn overhead(overhead: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
+    if overhead.key("swap").is_set() && keeps_swap(scope, errors) {
+        overhead.key("swap").forbidden("swap may not be specified in overhead", errors);
+    }
+
     let limits = overhead.at("limits");
     Requirements { limits: limits.with(overhead.value()), requests: overhead.at("requests").with(&Value::Null) }.check(
         overhead,
@@ -46,7 +54,36 @@ pub(super) fn of_pod(resources: &Field<'_>, scope: &Scope<'_>, errors: &mut Erro
     }
     resources.at("claims").forbid("claims may not be set for Resources at pod-level", errors);
     requirements(resources, pod_resource, scope, errors);
+    process_limit(&resources.at("limits").key("pids"), scope, errors);
     consistency(resources, scope, errors);
+}
+
+/// The numbers of processes that a pod can be limited to.
+const PROCESS_LIMITS: RangeInclusive<i64> = 128..=16384;
+
+/// Validates a pod's limit of processes, which only an object that was stored with one may have.
+fn process_limit(limit: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
+    if !limit.is_set() || !errors.enabled(Change::LimitOnlyResources) {
+        return;
+    }
+
+    if !scope.tolerates(|old| has(old, &["resources", "limits", "pids"])) {
+        limit.forbidden("requires the PerPodPIDLimit feature gate", errors);
+    } else if !PROCESS_LIMITS.contains(&limit.quantity().value()) {
+        let detail = format!("pids limit must be between {} and {}", PROCESS_LIMITS.start(), PROCESS_LIMITS.end());
+        limit.invalid_as(limit.quantity().text(), detail, errors);
+    }
+}
+
+/// Returns whether swap may be limited, as it may only in an object that was stored with such a limit.
+fn keeps_swap(scope: &Scope<'_>, errors: &Errors) -> bool {
+    let limits_swap = |holder: &Value| has(holder, &["resources", "limits", "swap"]);
+    errors.enabled(Change::LimitOnlyResources)
+        && scope.tolerates(|old| limits_swap(old) || containers(old).any(limits_swap))
+}
+
+fn is_limit_only(name: &str, errors: &Errors) -> bool {
+    totals::is_limit_only(name) && errors.enabled(Change::LimitOnlyResources)
 }
 
 type NameCheck = fn(&Field<'_>, &str, &mut Errors);
@@ -74,19 +111,31 @@ impl Requirements<'_> {
             huge |= is_huge_pages(name);
             computes |= matches!(name, "cpu" | "memory");
         };
+        let is_valid_name = |place: &Field<'_>, name: &str, errors: &mut Errors| {
+            let before = errors.len();
+            if name != "swap" || !keeps_swap(scope, errors) {
+                check_name(place, name, errors);
+            }
+            errors.len() == before
+        };
+
         self.limits.each_key(|name, limit| {
             note(name);
-            check_name(&limit, name, errors);
+            is_valid_name(&limit, name, errors);
             let Ok(quantity) = Quantity::from_value(limit.value()) else { return };
             amount(&limit, name, &quantity, errors);
             pages(name, &quantity, &limit, scope, errors);
         });
         self.requests.each_key(|name, request| {
             note(name);
-            check_name(&request, name, errors);
+            let has_valid_name = is_valid_name(&request, name, errors);
             let Ok(quantity) = Quantity::from_value(request.value()) else { return };
             amount(&request, name, &quantity, errors);
-            self.against_limit(name, &quantity, errors);
+            if !is_limit_only(name, errors) {
+                self.against_limit(name, &quantity, errors);
+            } else if has_valid_name {
+                request.forbidden(format!("{name} may only be specified in limits, not requests"), errors);
+            }
             pages(name, &quantity, &request, scope, errors);
         });
         if huge && !computes {
@@ -113,7 +162,12 @@ impl Requirements<'_> {
 }
 
 fn pages(name: &str, quantity: &Quantity, place: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
-    if is_huge_pages(name) && !is_whole_pages(name, quantity) && !scope.tolerates(has_broken_pages) {
+    if !is_huge_pages(name) || is_whole_pages(name, quantity) {
+        return;
+    }
+
+    let with_pod_level = errors.enabled(Change::ToleratedPodLevelHugePages);
+    if !scope.tolerates(|old| has_broken_pages(old) || (with_pod_level && asks_for_broken_pages(old))) {
         let detail = format!("{quantity} is not positive integer multiple of {name}");
         place.invalid_as(quantity.text(), detail, errors);
     }
@@ -126,15 +180,18 @@ fn is_whole_pages(name: &str, quantity: &Quantity) -> bool {
     })
 }
 
-/// Returns whether a spec requests a fractional number of huge pages.
+/// Returns whether a spec's containers or overhead have a fractional number of huge pages.
 fn has_broken_pages(spec: &Value) -> bool {
-    let broken = |list: Option<&Value>| {
-        list.and_then(Value::as_object).into_iter().flatten().any(|(name, v)| {
-            is_huge_pages(name) && Quantity::from_value(v).is_ok_and(|quantity| !is_whole_pages(name, &quantity))
-        })
-    };
-    containers(spec).any(|c| broken(c.at(&["resources", "limits"])) || broken(c.at(&["resources", "requests"])))
-        || broken(spec.get("overhead"))
+    containers(spec).any(asks_for_broken_pages) || lists_broken_pages(spec.get("overhead"))
+}
+
+/// Returns whether the resources of a container or a pod have a fractional number of huge pages.
+fn asks_for_broken_pages(holder: &Value) -> bool {
+    ["limits", "requests"].into_iter().any(|list| lists_broken_pages(holder.at(&["resources", list])))
+}
+
+fn lists_broken_pages(list: Option<&Value>) -> bool {
+    totals::amounts_in(list).iter().any(|(name, quantity)| is_huge_pages(name) && !is_whole_pages(name, quantity))
 }
 
 fn claims(claims: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
@@ -184,7 +241,9 @@ fn consistency(resources: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
     };
     let (requests, limits) = (resources.at("requests"), resources.at("limits"));
     for (name, sum) in totals::container_requests(scope.spec) {
-        at_most(&sum, &requests, &name, "requests", errors);
+        if !is_limit_only(&name, errors) {
+            at_most(&sum, &requests, &name, "requests", errors);
+        }
     }
     for (name, sum) in totals::container_limits(scope.spec).into_iter().filter(|(name, _)| is_huge_pages(name)) {
         at_most(&sum, &limits, &name, "limits", errors);
@@ -205,7 +264,39 @@ fn consistency(resources: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
     }
 }
 
+/// Validates that no init container's limit exceeds the pod's.
+pub(super) fn init_container_limits(spec: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
+    let pod_limits = totals::amounts_in(spec.value().at(&["resources", "limits"]));
+    if pod_limits.is_empty() || scope.os() == Some("windows") {
+        return;
+    }
+
+    spec.at("initContainers").each(|container| {
+        container.at("resources").at("limits").each_key(|name, limit| {
+            let quantity = limit.quantity();
+            let Some(most) = pod_limits.get(name).filter(|most| quantity > **most) else { return };
+            let is_tolerated = !errors.enabled(FeatureGate::PodLevelResourcesFixInitContainerLimits)
+                || scope.tolerates(has_init_limit_above_pod);
+            if !is_tolerated || is_limit_only(name, errors) {
+                let detail = format!("must be less than or equal to pod limits of {most}");
+                limit.invalid_as(quantity.text(), detail, errors);
+            }
+        });
+    });
+}
+
+fn has_init_limit_above_pod(spec: &Value) -> bool {
+    let limits = |holder: &Value| totals::amounts_in(holder.at(&["resources", "limits"]));
+    let pod_limits = limits(spec);
+    let mut init_limits = items(spec, &["initContainers"]).iter().flat_map(limits);
+    init_limits.any(|(name, limit)| pod_limits.get(&name).is_some_and(|most| limit > *most))
+}
+
 fn pod_resource(place: &Field<'_>, name: &str, errors: &mut Errors) {
+    // `process_limit` validates it.
+    if name == "pids" && errors.enabled(Change::LimitOnlyResources) {
+        return;
+    }
     if resource_name(place, name, errors) && !totals::is_pod_level(name) {
         place.with(&name.into()).not_supported(&["cpu", HUGE_PAGES, "memory"], errors);
     }

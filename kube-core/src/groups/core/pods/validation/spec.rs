@@ -28,6 +28,7 @@ pub(super) fn spec(spec: &Field<'_>, scope: &mut Scope<'_>, errors: &mut Errors)
     containers::init(&spec.at("initContainers"), scope, errors);
     containers::ephemeral(&spec.at("ephemeralContainers"), scope, errors);
     resources::of_pod(&spec.at("resources"), scope, errors);
+    resources::init_container_limits(spec, scope, errors);
     network::host_network(spec, scope, errors);
     spec.at("restartPolicy").required_one_of(&["Always", "OnFailure", "Never"], errors);
     let policies = ["ClusterFirstWithHostNet", "ClusterFirst", "Default", "None"];

@@ -201,7 +201,15 @@ fn only_windows(spec: &Field<'_>, errors: &mut Errors) {
             }
         }
     }
+
+    let forbid_swap = |holder: &Field<'_>, errors: &mut Errors| {
+        if errors.enabled(Change::LimitOnlyResources) {
+            holder.at("resources").at("limits").key("swap").forbid(DETAIL, errors);
+        }
+    };
+    forbid_swap(spec, errors);
     each_container(spec, |container, _| {
+        forbid_swap(container, errors);
         let context = container.at("securityContext");
         for member in NOT_OF_WINDOWS_CONTAINERS {
             context.at(member).forbid(DETAIL, errors);
