@@ -5,7 +5,7 @@ use registry::{features::FeatureGate, resource::WriteContext};
 
 use super::{
     claimed,
-    resources::{amounts_in, default_late, is_sidecar, keep_pod_level, qos_class_with},
+    resources::{amounts_in, default_late, has_pod_level, is_sidecar, keep_pod_level, qos_class_with},
     validation,
 };
 use crate::{
@@ -30,10 +30,13 @@ const INIT_CONTAINERS: FeatureGate = FeatureGate::InPlacePodVerticalScalingInitC
 const VOLUMES: FeatureGate = FeatureGate::InPlacePodVerticalScalingMemoryBackedVolumes;
 /// The change that allows resizing pods and containers that have resource claims.
 const WITH_CLAIMS: Change = Change::ResizeWithClaims;
+/// The change that checks a resize's amounts first, and the rest of the pod only if they are valid.
+const STAGED: Change = Change::StagedResizeChecks;
 
 const NO_POD_LEVEL: &str = "resize of pods with pod-level resources is forbidden when \
                             InPlacePodLevelResourcesVerticalScalingEnabled feature gate is disabled";
 const ONLY_CPU_AND_MEMORY: &str = "only cpu and memory resources are mutable";
+const ONLY_IN_MEMORY: &str = "sizeLimit is only mutable for memory-backed emptyDir volumes";
 const RESTARTING_INIT: &str = "non-sidecar init containers with a resize policy of RestartContainer cannot be resized";
 
 fn update(cx: &WriteContext<'_>, new: &mut Value, old: &Value) {
@@ -102,11 +105,11 @@ fn validate(cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mu
         let shown = new.value().str_at(&["status", "qosClass"]).unwrap_or_default();
         spec.invalid_as(shown, "Pod QOS Class may not change as a result of resizing", errors);
     }
-    if !node_resizes(old.value()) {
+    if !errors.enabled(STAGED) && !node_resizes(old.value()) {
         spec.forbidden("Pod running on node without support for resize", errors);
     }
     let old_spec = old.at("spec");
-    let asks = |spec: &Value| ["requests", "limits"].iter().any(|list| !is_empty(spec.at(&["resources", list])));
+    let asks = |spec: &Value| has_pod_level(cx.features, spec) || spec.at(&["resources", "limits", "swap"]).is_some();
     let has_pod_level = asks(spec.value()) || asks(old_spec.value());
     if has_pod_level {
         if !errors.enabled(FeatureGate::InPlacePodLevelResourcesVerticalScaling) {
@@ -120,16 +123,92 @@ fn validate(cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mu
     if errors.len() > found {
         return;
     }
-    let sidecars_only = !errors.enabled(INIT_CONTAINERS);
-    for list in ["initContainers", "containers"] {
-        nothing_removed(&spec.at(list), &old_spec.at(list), sidecars_only && list == "initContainers", errors);
+
+    if errors.enabled(STAGED) {
+        new_amounts(&spec, &old_spec, errors);
+        if errors.len() > 0 {
+            return;
+        }
+    } else {
+        for (i, old) in resizable_init_containers(&old_spec, errors) {
+            nothing_removed(&spec.at("initContainers").index(i), old, errors);
+        }
+        nothing_removed_from_containers(&spec, &old_spec, errors);
     }
+
     only_cpu_and_memory(&spec, &old_spec, errors);
     if errors.enabled(VOLUMES) {
         volumes(&spec.at("volumes"), &old_spec.at("volumes"), errors);
     }
-    if errors.len() == 0 && !has_pod_level && spec.at("resources").is_set() != old_spec.at("resources").is_set() {
+
+    let resources = spec.at("resources");
+    let old_resources = old_spec.at("resources");
+    if errors.len() == 0
+        && !has_pod_level
+        && (resources.is_set() != old_resources.is_set() || !resources.same(&old_resources))
+    {
         spec.forbidden(ONLY_CPU_AND_MEMORY, errors);
+    }
+}
+
+/// Validates the changes to the amounts of containers and to the sizes of volumes.
+fn new_amounts(spec: &Field<'_>, old_spec: &Field<'_>, errors: &mut Errors) {
+    nothing_removed_from_containers(spec, old_spec, errors);
+
+    let init_containers = spec.at("initContainers");
+    for (i, old) in resizable_init_containers(old_spec, errors) {
+        let container = init_containers.index(i);
+        nothing_removed(&container, old, errors);
+        if !is_sidecar(old) && changes_resources(container.value(), old) {
+            forbid_restarts(&container, errors);
+        }
+    }
+
+    let volumes = spec.at("volumes");
+    let old_volumes = old_spec.at("volumes");
+    if volumes.len() == old_volumes.len() {
+        for i in 0..volumes.len() {
+            new_size(&volumes.index(i), &old_volumes.index(i), errors);
+        }
+    }
+}
+
+/// Validates that an `emptyDir` gains, loses or changes its size only if it is in memory.
+fn new_size(volume: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
+    let folder = volume.at("emptyDir");
+    let old_folder = old.at("emptyDir");
+    if !folder.is_set() || !old_folder.is_set() || !volume.at("name").same(&old.at("name")) {
+        return;
+    }
+
+    let limit = folder.at("sizeLimit");
+    let old_limit = old_folder.at("sizeLimit");
+    let is_changed = limit.is_set() != old_limit.is_set() || limit.quantity() != old_limit.quantity();
+    if is_changed && folder.at("medium").text() != "Memory" {
+        limit.forbidden(ONLY_IN_MEMORY, errors);
+    }
+}
+
+/// Returns the init containers that a resize may change, with their indexes.
+fn resizable_init_containers<'a>(spec: &Field<'a>, errors: &Errors) -> Vec<(usize, &'a Value)> {
+    let all_resizable = errors.enabled(INIT_CONTAINERS);
+    let containers = items(spec.value(), &["initContainers"]).iter().enumerate();
+    containers.filter(|(_, container)| all_resizable || is_sidecar(container)).collect()
+}
+
+/// Returns whether a container's requests, limits or claims differ.
+fn changes_resources(new: &Value, old: &Value) -> bool {
+    let amounts = |container: &Value, list: &str| amounts_in(container.at(&["resources", list]));
+    ["requests", "limits"].into_iter().any(|list| amounts(new, list) != amounts(old, list))
+        || items(new, &["resources", "claims"]) != items(old, &["resources", "claims"])
+}
+
+/// Reports each policy that would restart a resized init container, which runs only once.
+fn forbid_restarts(container: &Field<'_>, errors: &mut Errors) {
+    for policy in items(container.value(), &["resizePolicy"]) {
+        if policy.str_at(&["restartPolicy"]) == Some("RestartContainer") {
+            container.forbidden(RESTARTING_INIT, errors);
+        }
     }
 }
 
@@ -165,10 +244,12 @@ fn volumes(new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
             new.at("name").forbidden("volumes may not be renamed or reordered on resize", errors);
         } else if !rest.semantic_eq(old.value()) {
             new.forbidden("only sizeLimit of memory-backed emptyDir volumes is mutable on resize", errors);
+        } else if errors.enabled(STAGED) {
+            // `new_size` has checked the size.
         } else if size.is_zero() != old_size.is_zero() {
             limit.forbidden("adding or removing sizeLimit on an existing volume is not allowed", errors);
         } else if size != old_size && folder.at("medium").text() != "Memory" {
-            limit.forbidden("sizeLimit is only mutable for memory-backed emptyDir volumes", errors);
+            limit.forbidden(ONLY_IN_MEMORY, errors);
         }
     }
 }
@@ -216,21 +297,21 @@ fn same_containers(new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     }
 }
 
-/// Validates that container requests and limits, which may change, are not removed.
-fn nothing_removed(new: &Field<'_>, old: &Field<'_>, sidecars_only: bool, errors: &mut Errors) {
+fn nothing_removed_from_containers(spec: &Field<'_>, old_spec: &Field<'_>, errors: &mut Errors) {
+    for (i, old) in items(old_spec.value(), &["containers"]).iter().enumerate() {
+        nothing_removed(&spec.at("containers").index(i), old, errors);
+    }
+}
+
+/// Validates that a container's requests and limits, which may change, are not removed.
+fn nothing_removed(new: &Field<'_>, old: &Value, errors: &mut Errors) {
     let amounts = |container: &Value, list: &str| -> Map {
         container.at(&["resources", list]).and_then(Value::as_object).cloned().unwrap_or_default()
     };
-    for (i, container) in old.items().iter().enumerate() {
-        if sidecars_only && !is_sidecar(container) {
-            continue;
-        }
-        let now = new.index(i);
-        for (list, what) in [("requests", "resource requests"), ("limits", "resource limits")] {
-            let (before, after) = (amounts(container, list), amounts(now.value(), list));
-            if before.keys().any(|name| !after.contains_key(name)) {
-                now.at("resources").at(list).forbidden(format!("{what} cannot be removed"), errors);
-            }
+    for (list, what) in [("requests", "resource requests"), ("limits", "resource limits")] {
+        let kept = amounts(new.value(), list);
+        if amounts(old, list).keys().any(|name| !kept.contains_key(name)) {
+            new.at("resources").at(list).forbidden(format!("{what} cannot be removed"), errors);
         }
     }
 }
@@ -256,10 +337,8 @@ fn only_cpu_and_memory(spec: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
         if changes_more(new, old, errors) {
             place.forbidden("only cpu and memory resources for init or sidecar containers are mutable", errors);
         }
-        if is_changed && !is_sidecar(new) {
-            let restarts = |policy: &&Value| policy.str_at(&["restartPolicy"]) == Some("RestartContainer");
-            let policies = new.get("resizePolicy").and_then(Value::as_array).unwrap_or_default();
-            policies.iter().filter(restarts).for_each(|_| place.forbidden(RESTARTING_INIT, errors));
+        if is_changed && !is_sidecar(new) && !errors.enabled(STAGED) {
+            forbid_restarts(&place, errors);
         }
     }
 }
