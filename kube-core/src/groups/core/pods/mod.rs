@@ -17,6 +17,7 @@ mod strategy;
 pub(crate) mod template;
 pub(crate) mod validation;
 mod volume_path_conflicts;
+mod volume_statuses;
 pub(crate) mod volumes;
 pub(crate) mod warnings;
 

@@ -14,7 +14,8 @@ use registry::{
 };
 
 use super::{
-    affinity, apparmor, defaults, ephemeral_containers, image_volumes, resize, resources, validation, warnings,
+    affinity, apparmor, defaults, ephemeral_containers, image_volumes, resize, resources, validation, volume_statuses,
+    warnings,
 };
 use crate::{
     defaults::{each, is_empty},
@@ -105,6 +106,7 @@ fn status_update(cx: &WriteContext<'_>, new: &mut Value, old: &Value) {
         new.set(&["status", "qosClass"], class.clone());
     }
     keep_observed_generations(new, old);
+    volume_statuses::drop_disabled(cx.features, new, old);
     if cx.features.enabled(Change::PreservedClaimStatuses) {
         // Older clients drop these. An empty list still clears one.
         for member in ["resourceClaimStatuses", "extendedResourceClaimStatus", "nodeAllocatableResourceClaimStatuses"] {

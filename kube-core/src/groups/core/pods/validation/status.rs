@@ -53,6 +53,7 @@ pub(super) fn status(new: &Field<'_>, old: &Value, scope: &Scope<'_>, errors: &m
     extended_claim(&status.at("extendedResourceClaimStatus"), scope, errors);
     node_allocatable_claims(&status, scope, errors);
     volumes(&status.at("volumeHealth"), scope, errors);
+    pods::volume_statuses::validate(&status.at("volumeStatuses"), scope.spec, old, errors);
     addresses(&status.at("podIPs"), items(old_status, &["podIPs"]), "PodIP", errors);
     host_addresses(&status, old_status, errors);
     for (member, _) in STATUSES {
