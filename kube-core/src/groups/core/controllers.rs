@@ -21,7 +21,7 @@ use crate::{
 pub(super) const REPLICATION_CONTROLLERS: Rules = Rules::WORKLOAD
     .orphans()
     .defaults(replication_controller)
-    .features(&[pods::image_volumes::OF_CONTROLLERS])
+    .features(&[pods::image_volumes::OF_CONTROLLERS, pods::pod_network::OF_CONTROLLERS])
     .names(names::name_is_declared_subdomain)
     .validate(|_, controller, errors| check_controller(controller, None, errors))
     .validate_update(|_, new, old, errors| {
@@ -41,7 +41,7 @@ pub(super) const POD_TEMPLATES: Rules = Rules::COUNTED
     .returns_deleted()
     .counts(&["template"])
     .defaults(|t| within(t, "template", pods::template_defaults))
-    .features(&[pods::image_volumes::OF_TEMPLATES])
+    .features(&[pods::image_volumes::OF_TEMPLATES, pods::pod_network::OF_TEMPLATES])
     .warn(|features, t, old| pods::warnings::within(features, t, old, &["template"]))
     .validate(|_, t, errors| template(&t.at("template"), None, errors))
     .validate_update(|_, new, old, errors| template(&new.at("template"), Some(&old.at("template")), errors));

@@ -10,6 +10,7 @@ mod ephemeral_containers;
 mod eviction;
 mod image;
 pub(crate) mod image_volumes;
+pub(crate) mod pod_network;
 mod printer;
 mod resize;
 pub(crate) mod resources;

@@ -14,8 +14,8 @@ use registry::{
 };
 
 use super::{
-    affinity, apparmor, defaults, ephemeral_containers, image_volumes, resize, resources, validation, volume_statuses,
-    warnings,
+    affinity, apparmor, defaults, ephemeral_containers, image_volumes, pod_network, resize, resources, validation,
+    volume_statuses, warnings,
 };
 use crate::{
     defaults::{each, is_empty},
@@ -33,6 +33,7 @@ const ALL_FEATURES: Rules = Rules {
     defaults: defaults::pod,
     features: &[
         image_volumes::OF_PODS,
+        pod_network::OF_PODS,
         FeatureRules::defaults(FeatureGate::H2CContainerProbe, defaults::http_protocols),
     ],
     create,

@@ -10,6 +10,7 @@ mod containers;
 pub(crate) mod diff;
 mod env;
 pub(crate) mod internal;
+mod isolation;
 mod mounts;
 mod network;
 mod paths;

@@ -3,7 +3,7 @@
 use apimachinery::{
     Value,
     compatibility::Change,
-    fields::{flag, items},
+    fields::{flag, has, items},
     meta::{field_error::FieldError, names},
 };
 use registry::features::FeatureGate;
@@ -34,7 +34,7 @@ pub(super) fn container(context: &Field<'_>, scope: &Scope<'_>, errors: &mut Err
     if scope.host_users() && mount.text() == "Unmasked" {
         mount.invalid("`hostUsers` must be false to use `Unmasked`", errors);
     }
-    seccomp(&context.at("seccompProfile"), errors);
+    seccomp(&context.at("seccompProfile"), scope, errors);
     escalation(context, scope, errors);
     windows::options(&context.at("windowsOptions"), errors);
     app_armor(&context.at("appArmorProfile"), errors);
@@ -81,7 +81,7 @@ pub(super) fn pod(context: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
     }
     sysctls(&context.at("sysctls"), scope, errors);
     context.at("fsGroupChangePolicy").some_one_of(&["Always", "OnRootMismatch"], errors);
-    seccomp(&context.at("seccompProfile"), errors);
+    seccomp(&context.at("seccompProfile"), scope, errors);
     windows::options(&context.at("windowsOptions"), errors);
     app_armor(&context.at("appArmorProfile"), errors);
     context.at("supplementalGroupsPolicy").some_one_of(&["Merge", "Strict"], errors);
@@ -95,14 +95,20 @@ pub(super) fn pod(context: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
     context.at("seLinuxChangePolicy").some_one_of(policies, errors);
 }
 
-fn seccomp(profile: &Field<'_>, errors: &mut Errors) {
+/// Returns whether a spec has a seccomp profile from an OCI registry, which only a stored object can have.
+fn has_oci_profile(spec: &Value) -> bool {
+    let has_profile = |holder: &Value| has(holder, &["securityContext", "seccompProfile", "oci"]);
+    has_profile(spec) || super::scope::containers(spec).any(has_profile)
+}
+
+fn seccomp(profile: &Field<'_>, scope: &Scope<'_>, errors: &mut Errors) {
     if !profile.is_set() {
         return;
     }
     let (kind, local) = (profile.at("type"), profile.at("localhostProfile"));
     if kind.is_empty() {
         kind.required("type is required when seccompProfile is set", errors);
-    } else {
+    } else if kind.text() != "OCI" || !scope.tolerates(has_oci_profile) {
         kind.one_of(&["Localhost", "RuntimeDefault", "Unconfined"], errors);
     }
     match (kind.text(), local.is_set()) {

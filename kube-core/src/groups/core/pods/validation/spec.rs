@@ -8,7 +8,8 @@ use apimachinery::{
 };
 
 use super::{
-    annotations, containers, env, internal, network, resources, scheduling, scope::Scope, security, volumes, windows,
+    annotations, containers, env, internal, isolation, network, resources, scheduling, scope::Scope, security, volumes,
+    windows,
 };
 use crate::validation::{Errors, Field, Seen};
 
@@ -49,6 +50,7 @@ pub(super) fn spec(spec: &Field<'_>, scope: &mut Scope<'_>, errors: &mut Errors)
     windows::host_process(spec, scope, errors);
     security::host_users(spec, scope, errors);
     network::host_name(spec, scope, errors);
+    isolation::pod_network(spec, scope, errors);
     names_of_others(spec, errors);
     scheduling::tolerations(&spec.at("tolerations"), scheduling::may_compare(scope, errors), errors);
     network::host_aliases(&spec.at("hostAliases"), errors);

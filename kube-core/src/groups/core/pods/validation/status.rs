@@ -19,7 +19,7 @@ use registry::features::FeatureGate;
 
 use super::{
     containers::{has_restart_rules, may_restart_all},
-    internal, network,
+    internal, isolation, network,
     scope::{Scope, name},
 };
 use crate::{
@@ -54,7 +54,11 @@ pub(super) fn status(new: &Field<'_>, old: &Value, scope: &Scope<'_>, errors: &m
     node_allocatable_claims(&status, scope, errors);
     volumes(&status.at("volumeHealth"), scope, errors);
     pods::volume_statuses::validate(&status.at("volumeStatuses"), scope.spec, old, errors);
-    addresses(&status.at("podIPs"), items(old_status, &["podIPs"]), "PodIP", errors);
+    if isolation::is_isolated(scope.spec) {
+        isolation::no_addresses(&status, errors);
+    } else {
+        addresses(&status.at("podIPs"), items(old_status, &["podIPs"]), "PodIP", errors);
+    }
     host_addresses(&status, old_status, errors);
     for (member, _) in STATUSES {
         users(&status.at(member), scope, errors);
