@@ -35,8 +35,9 @@ fn network_of(spec: &Value) -> Option<&str> {
 /// Drops a new `Default` from the pod spec at a path, and keeps a stored value that an older client's update omits.
 fn reconcile(new: &mut Value, old: Option<&Value>, path: &[&str]) {
     // A spec that a patch has not touched need not be parsed.
-    let old_holder = old.and_then(|old| old.get(path[0]));
-    if new.get(path[0]).zip(old_holder).is_some_and(|(holder, old_holder)| holder.is_identical(old_holder)) {
+    let holder = new.get(path[0]).and_then(Value::as_object);
+    let old_holder = old.and_then(|old| old.get(path[0])).and_then(Value::as_object);
+    if holder.zip(old_holder).is_some_and(|(holder, old_holder)| holder.shares(old_holder)) {
         return;
     }
 
@@ -55,7 +56,7 @@ fn reconcile(new: &mut Value, old: Option<&Value>, path: &[&str]) {
     if joins_host_network && sent.is_none_or(|sent| sent == stored) {
         new.at_mut(path).remove_at(&["podNetwork"]);
     } else if sent.is_none() {
-        new.at_mut(path).set(&["podNetwork"], stored.to_owned());
+        new.at_mut(path).set(&["podNetwork"], stored);
     }
 }
 
