@@ -17,7 +17,7 @@ use crate::{
     defaults::{each, is_empty, part, pointer, text, within},
     groups::core::{
         claims, pods,
-        pods::{image_volumes, template::warnings},
+        pods::{image_volumes, pod_network, template::warnings},
     },
     strategy::{FeatureRules, Rules, restore},
     validation::{Field, not_an_int64},
@@ -30,7 +30,7 @@ pub(super) const DEPLOYMENTS: Rules = Rules { on_request: deployment_zeros, ..WO
     .counts(&["spec", "metadata.annotations"])
     .hidden_annotations(&[ROLLBACK_TO[2]])
     .defaults(deployment)
-    .features(&[image_volumes::OF_CONTROLLERS])
+    .features(&[image_volumes::OF_CONTROLLERS, pod_network::OF_CONTROLLERS])
     .refuse(|deployment| {
         let why = not_an_int64(deployment.str_at(&ROLLBACK_TO).filter(|text| !text.is_empty())?)?;
         let (name, text) = (ROLLBACK_TO[2], deployment.str_at(&ROLLBACK_TO)?);
@@ -51,7 +51,7 @@ pub(super) const REPLICA_SETS: Rules = WORKLOAD
             within(spec, "template", pods::template_defaults);
         });
     })
-    .features(&[image_volumes::OF_CONTROLLERS])
+    .features(&[image_volumes::OF_CONTROLLERS, pod_network::OF_CONTROLLERS])
     .validate(validation::replica_set)
     .validate_update(validation::replica_set_update)
     .validate_status(validation::replica_set_status)
@@ -61,7 +61,7 @@ pub(super) const REPLICA_SETS: Rules = WORKLOAD
 pub(super) const DAEMON_SETS: Rules = WORKLOAD
     .hidden_annotations(&[TEMPLATE_GENERATION[2]])
     .defaults(daemon_set)
-    .features(&[image_volumes::OF_CONTROLLERS])
+    .features(&[image_volumes::OF_CONTROLLERS, pod_network::OF_CONTROLLERS])
     .refuse(|set| not_an_int64(set.str_at(&TEMPLATE_GENERATION)?))
     .create(create_daemon_set)
     .update(update_daemon_set)
@@ -78,7 +78,7 @@ pub(super) const DAEMON_SETS: Rules = WORKLOAD
 pub(super) const STATEFUL_SETS: Rules = Rules { on_request: stateful_set_zeros, ..WORKLOAD }
     .names(names::name_is_dns_label)
     .defaults(stateful_set)
-    .features(&[image_volumes::OF_CONTROLLERS, MAX_UNAVAILABLE])
+    .features(&[image_volumes::OF_CONTROLLERS, pod_network::OF_CONTROLLERS, MAX_UNAVAILABLE])
     .validate(validation::stateful_set)
     .validate_update(validation::stateful_set_update)
     .validate_status(validation::stateful_set_status)

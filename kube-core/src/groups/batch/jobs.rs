@@ -19,7 +19,7 @@ pub(super) const JOBS: Rules = Rules {
     ..Rules::WORKLOAD
 }
 .defaults(job)
-.features(&[pods::image_volumes::OF_CONTROLLERS, MANAGED_BY, REPLACEMENT])
+.features(&[pods::image_volumes::OF_CONTROLLERS, pods::pod_network::OF_CONTROLLERS, MANAGED_BY, REPLACEMENT])
 .create(create_job)
 .validate(validation::job)
 .revalidate(validation::job_again)
@@ -30,7 +30,7 @@ pub(super) const JOBS: Rules = Rules {
 /// The rules for cron jobs.
 pub(super) const CRON_JOBS: Rules = Rules { revalidates_metadata_with_status: false, ..Rules::WORKLOAD }
     .defaults(cron_job)
-    .features(&[pods::image_volumes::OF_CRON_JOBS])
+    .features(&[pods::image_volumes::OF_CRON_JOBS, pods::pod_network::OF_CRON_JOBS])
     .validate(validation::cron_job)
     .validate_update(validation::cron_job_update)
     .warn(|features, job, old| {
