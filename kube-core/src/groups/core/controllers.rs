@@ -2,6 +2,7 @@
 
 use apimachinery::{
     Value,
+    compatibility::Change,
     meta::{FieldError, names},
 };
 use registry::resource::WriteContext;
@@ -20,7 +21,7 @@ use crate::{
 pub(super) const REPLICATION_CONTROLLERS: Rules = Rules::WORKLOAD
     .orphans()
     .defaults(replication_controller)
-    .features(&[pods::image_volumes::OF_CONTROLLERS])
+    .features(&[pods::image_volumes::OF_CONTROLLERS, pods::pod_network::OF_CONTROLLERS])
     .names(names::name_is_declared_subdomain)
     .validate(|_, controller, errors| check_controller(controller, None, errors))
     .validate_update(|_, new, old, errors| {
@@ -30,9 +31,9 @@ pub(super) const REPLICATION_CONTROLLERS: Rules = Rules::WORKLOAD
     .status_update(|_, new, _| labels(new))
     .validate_status(check_status)
     .warn(|features, new, old| match old {
-        // As upstream, an update warns about the template that it replaces.
-        Some(old) => warnings(features, old, Some(new)),
-        None => warnings(features, new, None),
+        // As upstream before 1.38, an update warns about the template that it replaces.
+        Some(old) if !features.enabled(Change::NewControllerTemplateWarnings) => warnings(features, old, Some(new)),
+        _ => warnings(features, new, old),
     });
 
 /// The rules for pod templates.
@@ -40,7 +41,7 @@ pub(super) const POD_TEMPLATES: Rules = Rules::COUNTED
     .returns_deleted()
     .counts(&["template"])
     .defaults(|t| within(t, "template", pods::template_defaults))
-    .features(&[pods::image_volumes::OF_TEMPLATES])
+    .features(&[pods::image_volumes::OF_TEMPLATES, pods::pod_network::OF_TEMPLATES])
     .warn(|features, t, old| pods::warnings::within(features, t, old, &["template"]))
     .validate(|_, t, errors| template(&t.at("template"), None, errors))
     .validate_update(|_, new, old, errors| template(&new.at("template"), Some(&old.at("template")), errors));
@@ -72,10 +73,15 @@ fn replication_controller(controller: &mut Value) {
 
 fn check_controller(controller: &Field<'_>, old: Option<&Field<'_>>, errors: &mut Errors) {
     let spec = controller.at("spec");
-    spec.at("minReadySeconds").non_negative(errors);
+    let checks_counts = !errors.enabled(Change::DeclaredControllerCounts);
+    if checks_counts {
+        spec.at("minReadySeconds").non_negative(errors);
+    }
     let (selector, pods) = (spec.at("selector"), spec.at("template"));
     selector.is_given(errors);
-    spec.at("replicas").non_negative(errors);
+    if checks_counts {
+        spec.at("replicas").non_negative(errors);
+    }
     if !pods.is_set() {
         pods.required("", errors);
         return;

@@ -10,6 +10,7 @@ mod ephemeral_containers;
 mod eviction;
 mod image;
 pub(crate) mod image_volumes;
+pub(crate) mod pod_network;
 mod printer;
 mod resize;
 pub(crate) mod resources;
@@ -17,6 +18,7 @@ mod strategy;
 pub(crate) mod template;
 pub(crate) mod validation;
 mod volume_path_conflicts;
+mod volume_statuses;
 pub(crate) mod volumes;
 pub(crate) mod warnings;
 

@@ -14,7 +14,8 @@ use registry::{
 };
 
 use super::{
-    affinity, apparmor, defaults, ephemeral_containers, image_volumes, resize, resources, validation, warnings,
+    affinity, apparmor, defaults, ephemeral_containers, image_volumes, pod_network, resize, resources, validation,
+    volume_statuses, warnings,
 };
 use crate::{
     defaults::{each, is_empty},
@@ -32,6 +33,7 @@ const ALL_FEATURES: Rules = Rules {
     defaults: defaults::pod,
     features: &[
         image_volumes::OF_PODS,
+        pod_network::OF_PODS,
         FeatureRules::defaults(FeatureGate::H2CContainerProbe, defaults::http_protocols),
     ],
     create,
@@ -105,6 +107,7 @@ fn status_update(cx: &WriteContext<'_>, new: &mut Value, old: &Value) {
         new.set(&["status", "qosClass"], class.clone());
     }
     keep_observed_generations(new, old);
+    volume_statuses::drop_disabled(cx.features, new, old);
     if cx.features.enabled(Change::PreservedClaimStatuses) {
         // Older clients drop these. An empty list still clears one.
         for member in ["resourceClaimStatuses", "extendedResourceClaimStatus", "nodeAllocatableResourceClaimStatuses"] {
