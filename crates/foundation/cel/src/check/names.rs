@@ -90,7 +90,7 @@ impl Checker<'_> {
                 self.known.assignable(&Type::Dyn, of);
                 Type::Dyn
             }
-            Type::Dyn | Type::Error => Type::Dyn,
+            Type::Dyn | Type::Any | Type::Error => Type::Dyn,
             other => {
                 self.complain(at, format!("type '{other}' does not support field selection"));
                 Type::Dyn

@@ -117,7 +117,7 @@ impl Known {
 /// Returns whether `a` is at least as general as `b`.
 pub(super) fn general(a: &Type, b: &Type) -> bool {
     match (a, b) {
-        (Type::Dyn | Type::Var(_), _) => true,
+        (Type::Dyn | Type::Any | Type::Var(_), _) => true,
         _ => a.same_kind(b) && a.params().into_iter().zip(b.params()).all(|(x, y)| general(x, y)),
     }
 }

@@ -86,7 +86,7 @@ pub(crate) fn takes(verb: char, of: &Type) -> bool {
     match (verb, of) {
         ('s', Type::Object(_) | Type::Opaque(..)) => false,
         ('s', _)
-        | (_, Type::Dyn)
+        | (_, Type::Dyn | Type::Any)
         | ('d' | 'b' | 'o' | 'x' | 'X', Type::Int | Type::Uint)
         | ('f' | 'e', Type::Double | Type::String)
         | ('b', Type::Bool)

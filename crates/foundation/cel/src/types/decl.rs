@@ -306,7 +306,11 @@ impl Decl {
                 ("@values", DeclKind::Map(values)) => values,
                 ("@keys", DeclKind::Map(_)) => key_decl(),
                 // Device attributes have their size when they are selected by name, unlike other maps' values.
-                (_, DeclKind::Map(values)) if attributes && matches!(values.kind, DeclKind::IntOrString) => values,
+                (_, DeclKind::Map(values))
+                    if attributes && matches!(values.kind, DeclKind::IntOrString | DeclKind::Made(Type::Any)) =>
+                {
+                    values
+                }
                 (name, _) => &here.field(name)?.decl,
             };
         }

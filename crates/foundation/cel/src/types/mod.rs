@@ -12,6 +12,8 @@ use decl::Decl;
 pub enum Type {
     /// Any type, checked at run time.
     Dyn,
+    /// `google.protobuf.Any`, which is checked like [`Type::Dyn`], except that no macro can iterate over it.
+    Any,
     /// A placeholder for a node with a reported error.
     Error,
     /// `null`
@@ -83,6 +85,7 @@ impl Type {
     /// Returns the full name used in non-compiler errors. Issues use short names.
     pub fn full_name(&self) -> String {
         match self {
+            Type::Any => "google.protobuf.Any".into(),
             Type::Null => "null_type".into(),
             Type::Duration => "google.protobuf.Duration".into(),
             Type::Timestamp => "google.protobuf.Timestamp".into(),
@@ -104,9 +107,9 @@ impl Type {
         }
     }
 
-    /// Returns whether this is the dynamic or the error type.
+    /// Returns whether this is a dynamic type or the error type.
     pub(crate) fn is_dyn(&self) -> bool {
-        matches!(self, Type::Dyn | Type::Error)
+        matches!(self, Type::Dyn | Type::Any | Type::Error)
     }
 
     /// Returns the type's parameters.
@@ -158,6 +161,7 @@ impl fmt::Display for Type {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Type::Dyn => f.write_str("dyn"),
+            Type::Any => f.write_str("any"),
             Type::Error => f.write_str("!error!"),
             Type::Null => f.write_str("null"),
             Type::Bool => f.write_str("bool"),

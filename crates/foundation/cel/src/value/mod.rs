@@ -265,7 +265,7 @@ impl Value {
     /// Returns whether the value matches a declared type, ignoring list and map contents.
     pub(crate) fn is_a(&self, wanted: &Type) -> bool {
         match wanted {
-            Type::Dyn | Type::Param(_) | Type::Var(_) | Type::Error => true,
+            Type::Dyn | Type::Any | Type::Param(_) | Type::Var(_) | Type::Error => true,
             Type::Type(_) => matches!(self, Value::Type(_)),
             Type::List(_) => matches!(self, Value::List(_)) || matches!(self, Value::Data(d) if d.is_list()),
             Type::Map(_) => matches!(self, Value::Map(_)) || matches!(self, Value::Data(d) if !d.is_list()),

@@ -57,7 +57,7 @@ pub(super) fn attributes(devices: &Field<'_>, errors: &mut Errors) {
 
 fn scalar(result: &Type) -> Result<(), &'static str> {
     match result {
-        Type::String | Type::Int | Type::Bool | Type::Dyn => Ok(()),
+        Type::String | Type::Int | Type::Bool | Type::Dyn | Type::Any => Ok(()),
         other if other.full_name() == "kubernetes.Semver" => Ok(()),
         _ => Err("a primitive scalar (string, integer, boolean, semver)"),
     }

@@ -2,8 +2,8 @@
 
 use std::sync::{Arc, LazyLock};
 
-use apimachinery::{codec::json, meta::field_error::FieldError, schema::structural};
-use cel::{Decl, Env, StoredExpressions, Type};
+use apimachinery::{codec::json, compatibility::Change, meta::field_error::FieldError, schema::structural};
+use cel::{Decl, DeclKind, Env, StoredExpressions, Type};
 use registry::features::FeatureGate;
 
 use crate::validation::{Errors, Field};
@@ -21,23 +21,39 @@ const DEVICE: &str = r#"{"type":"object","properties":{
         "type":"object","maxProperties":32,"additionalProperties":{"x-kubernetes-int-or-string":true,"maxLength":64}}},
     "allowMultipleAllocations":{"type":"boolean"}}}"#;
 
-static SHAPE: LazyLock<Arc<Decl>> = LazyLock::new(|| shape(true));
-static SHAPE_WITHOUT_CONSUMABLE_CAPACITY: LazyLock<Arc<Decl>> = LazyLock::new(|| shape(false));
+/// The shapes of a device, indexed by the two arguments of [`shape`].
+static SHAPES: LazyLock<[[Arc<Decl>; 2]; 2]> =
+    LazyLock::new(|| [false, true].map(|capacity| [false, true].map(|lists| shape(capacity, lists))));
 
-fn shape(consumable_capacity: bool) -> Arc<Decl> {
+fn shape(consumable_capacity: bool, list_attributes: bool) -> Arc<Decl> {
     let mut device = json::decode(DEVICE.as_bytes()).expect("a constant");
     if !consumable_capacity {
         device.remove_at(&["properties", "allowMultipleAllocations"]);
     }
     let schema = structural::parse(&device);
-    Arc::new(Decl::of_schema(&schema, false, "kubernetes.DRADevice").expect("an object"))
+    let mut device = Decl::of_schema(&schema, false, "kubernetes.DRADevice").expect("an object");
+    if !list_attributes {
+        forbid_iteration_over_attributes(&mut device);
+    }
+    Arc::new(device)
+}
+
+fn forbid_iteration_over_attributes(device: &mut Decl) {
+    if let DeclKind::Object(fields) = &mut device.kind
+        && let Some(attributes) = fields.iter_mut().find(|field| field.name.as_str() == "attributes")
+        && let DeclKind::Map(domain) = &mut Arc::make_mut(&mut attributes.decl).kind
+        && let DeclKind::Map(attribute) = &mut Arc::make_mut(domain).kind
+    {
+        Arc::make_mut(attribute).kind = DeclKind::Made(Type::Any);
+    }
 }
 
 /// The expression is not too long, compiles to a truth value, and cannot cost too much.
 /// A `stored` expression may use features that have since been disabled.
 pub(super) fn expression(expression: &Field<'_>, stored: bool, errors: &mut Errors) {
-    let is_boolean =
-        |result: &Type| matches!(result, Type::Bool | Type::Dyn).then_some(()).ok_or("bool or the unknown type");
+    let is_boolean = |result: &Type| {
+        matches!(result, Type::Bool | Type::Dyn | Type::Any).then_some(()).ok_or("bool or the unknown type")
+    };
     typed(expression, stored, is_boolean, errors);
 }
 
@@ -53,13 +69,11 @@ pub(super) fn typed(
         errors.push(FieldError::too_long(expression, MAX_EXPRESSION));
         return 0;
     }
-    let device: &Arc<Decl> = if stored || errors.enabled(FeatureGate::DRAConsumableCapacity) {
-        &SHAPE
-    } else {
-        &SHAPE_WITHOUT_CONSUMABLE_CAPACITY
-    };
+    let has_capacity = stored || errors.enabled(FeatureGate::DRAConsumableCapacity);
+    let has_lists = stored || errors.enabled(FeatureGate::DRAListTypeAttributes);
+    let device = &SHAPES[usize::from(has_capacity)][usize::from(has_lists)];
     let env = Env::new().with_bindings().variable_with("device", device);
-    let env = if stored || errors.enabled(FeatureGate::DRAListTypeAttributes) { env.with_includes() } else { env };
+    let env = if has_lists && !errors.enabled(Change::DeviceIncludesFromBase) { env.with_includes() } else { env };
     let env = env.limiting_new((!stored).then(StoredExpressions::default).as_ref());
     match env.compile(text) {
         Err(issues) => expression.invalid_text(format!("compilation failed: {issues}"), errors),
@@ -105,6 +119,20 @@ mod tests {
         let sum = "device.attributes.all(a, device.attributes.all(b, device.attributes.all(c, device.attributes.all(d, \
                    device.attributes.all(e, a + b + c + d + e != '')))))";
         check(sum, &["too complex, exceeds cost limit"]);
+    }
+
+    #[test]
+    fn iteration_needs_list_attributes() {
+        let value = Value::from("device.attributes['gpu.test'].ids.exists(id, id == 1)");
+        let details = |gates: &[&'static str], stored: bool| -> Vec<String> {
+            let mut errors = Errors::with(&gates.iter().copied().collect());
+            expression(&Field::root(&value), stored, &mut errors);
+            errors.into_vec().into_iter().map(|error| error.detail).collect()
+        };
+        assert!(details(&[], false)[0].contains("expression of type 'any' cannot be range of a comprehension"));
+        assert_eq!(details(&[], true), [""; 0]);
+        assert_eq!(details(&["DRAListTypeAttributes"], false), [""; 0]);
+        check("device.attributes['gpu.test'].exists(name, device.attributes['gpu.test'][name] in [1, 2])", &[]);
     }
 
     #[test]
