@@ -87,6 +87,8 @@ pub(crate) struct Rules {
     pub(crate) revalidate: Option<fn(&WriteContext<'_>, &Field<'_>, &Field<'_>, &mut Errors)>,
     /// Validates a status update (new, old).
     pub(crate) validate_status: fn(&WriteContext<'_>, &Field<'_>, &Field<'_>, &mut Errors),
+    /// Translates the path of a declared rule's error to the request's version, which is the first argument.
+    pub(crate) declared_path: fn(&str, String) -> String,
     /// Rules for subresources, other than status, that modify the object.
     pub(crate) subresources: &'static [SubresourceRules],
     /// Members that no field manager can acquire through the main resource ("", if not just the status) or the named
@@ -135,6 +137,7 @@ impl Rules {
         validate_update: None,
         revalidate: None,
         validate_status: |_, _, _, _| {},
+        declared_path: |_, path| path,
         subresources: &[],
         resets: &[],
         warn: |_, _, _| Vec::new(),
@@ -272,6 +275,12 @@ impl Rules {
         self
     }
 
+    /// Sets the translation of paths for a kind whose versions nest their members differently.
+    pub(crate) const fn declared_path(mut self, rule: fn(&str, String) -> String) -> Self {
+        self.declared_path = rule;
+        self
+    }
+
     /// Sets the members that a status update leaves unchanged.
     pub(crate) const fn status_leaves(mut self, members: &'static [&'static [&'static str]]) -> Self {
         self.status_leaves = members;
@@ -358,6 +367,14 @@ impl KindStrategy {
         self.declared.get_or_init(|| {
             Declared::of(&self.definition().map(builtin::name).unwrap_or_default(), cx.features.release())
         })
+    }
+
+    /// Adds the errors of the declared rules, with the paths of the request's version.
+    fn check_declared(&self, cx: &WriteContext<'_>, new: &Value, old: Option<&Value>, errors: &mut Errors) {
+        for mut error in self.declared(cx).supersede(new, old, errors) {
+            error.field = (self.rules.declared_path)(cx.version, error.field);
+            errors.push(error);
+        }
     }
 
     fn definition(&self) -> Option<TypeId> {
@@ -470,7 +487,7 @@ impl Strategy for KindStrategy {
     fn validate(&self, cx: &WriteContext<'_>, object: &Value) -> Vec<FieldError> {
         let mut errors = Errors::with(cx.features);
         (self.rules.validate)(cx, &Field::root(object), &mut errors);
-        self.declared(cx).check(object, None, &mut errors);
+        self.check_declared(cx, object, None, &mut errors);
         errors.into_vec()
     }
 
@@ -482,7 +499,7 @@ impl Strategy for KindStrategy {
             None if self.rules.revalidate.is_some() => {}
             None => (self.rules.validate)(cx, &new, &mut errors),
         }
-        self.declared(cx).check(new.value(), Some(old.value()), &mut errors);
+        self.check_declared(cx, new.value(), Some(old.value()), &mut errors);
         errors.into_vec()
     }
 

@@ -85,6 +85,18 @@ impl Conversion for V1Beta1 {
     }
 }
 
+/// Returns the path of a declared rule's error in the request's version, given its path in v1. The errors of
+/// hand-written rules have v1's paths in every version.
+pub(super) fn declared_path(version: &str, path: String) -> String {
+    if version != "v1beta1" {
+        return path;
+    }
+    match path.strip_prefix("spec.devices[").and_then(|rest| rest.split_once("].")) {
+        Some((index, member)) => format!("spec.devices[{index}].basic.{member}"),
+        None => path.replacen("].exactly.", "].", 1),
+    }
+}
+
 /// Returns whether a request member has its unset value. `adminAccess` distinguishes false from unset.
 fn is_unsaid(name: &str, value: &Value) -> bool {
     match value {
@@ -145,6 +157,18 @@ mod tests {
             r#"{"kind":"ResourceClaimTemplate","spec":{"spec":{"devices":{"requests":[{"name":"r","deviceClassName":"c","adminAccess":false}]}}}}"#,
             r#"{"kind":"ResourceClaimTemplate","spec":{"spec":{"devices":{"requests":[{"name":"r","exactly":{"deviceClassName":"c","adminAccess":false}}]}}}}"#,
         );
+    }
+
+    #[test]
+    fn declared_errors_have_their_versions_paths() {
+        for (v1, beta) in [
+            ("spec.devices[10].taints[0].effect", "spec.devices[10].basic.taints[0].effect"),
+            ("spec.spec.devices.requests[0].exactly.selectors", "spec.spec.devices.requests[0].selectors"),
+            ("spec.devices.requests[0].firstAvailable[1]", "spec.devices.requests[0].firstAvailable[1]"),
+        ] {
+            assert_eq!(declared_path("v1beta1", v1.to_owned()), beta);
+            assert_eq!(declared_path("v1beta2", v1.to_owned()), v1);
+        }
     }
 
     #[test]

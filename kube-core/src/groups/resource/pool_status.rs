@@ -1,8 +1,8 @@
 //! ResourcePoolStatusRequests: one-time queries about a driver's pools, fulfilled by a controller.
 
-use apimachinery::Value;
+use apimachinery::{Value, compatibility::Change};
 use registry::{
-    printer::{Doc, NAME, NONE, Table, holds, integer, items, name, since, text, text_at},
+    printer::{Doc, NAME, NONE, Table, holds, holds_any, integer, items, name, since, text, text_at},
     resource::WriteContext,
 };
 
@@ -22,16 +22,46 @@ pub(super) const RULES: Rules = Rules::STATUS
     .status_update(|_, new, old| restore_metadata(new, old))
     .validate_status(status);
 
-/// Validates a status update. The status can be set only once.
+/// The condition of a provisional status, which has no results yet.
+const WAITING: &str = "WaitingForPools";
+/// The conditions of a final status.
+const OUTCOMES: [&str; 2] = ["Complete", "Failed"];
+
+/// Validates a status update. Only a provisional status can be replaced, and none can be cleared.
 fn status(_cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
     let (status, before) = (new.at("status"), old.at("status"));
-    if before.is_set() {
+    let can_wait = errors.enabled(Change::WaitingForPools);
+    let replaces_provisional = can_wait && status.is_set() && is_provisional(old);
+    if before.is_set() && !replaces_provisional {
         if !status.same(&before) {
             status.invalid_as(shown("ResourcePoolStatusRequestStatus", status.value()), "field is immutable", errors);
         }
     } else if status.is_set() {
         let conditions = status.at("conditions");
         conditions.standard_conditions(errors);
+        if can_wait && holds(new.value(), WAITING) {
+            no_results(new, errors);
+        }
+    }
+}
+
+fn is_provisional(request: &Field<'_>) -> bool {
+    let mut results = Errors::default();
+    no_results(request, &mut results);
+    holds(request.value(), WAITING) && results.len() == 0
+}
+
+/// Checks that a request that waits for pools has no results.
+fn no_results(request: &Field<'_>, errors: &mut Errors) {
+    let status = request.at("status");
+    if !status.at("pools").is_empty() {
+        status.at("pools").forbidden("must be empty while WaitingForPools is True", errors);
+    }
+    if status.at("poolCount").int_or_zero() != 0 {
+        status.at("poolCount").invalid("must be 0 while WaitingForPools is True", errors);
+    }
+    for outcome in OUTCOMES.into_iter().filter(|outcome| holds_any(request.value(), outcome)) {
+        status.at("conditions").invalid_as(outcome, "must not be set while WaitingForPools is True", errors);
     }
 }
 
@@ -61,13 +91,15 @@ fn cells(request: &Value, now: i64) -> Vec<Value> {
     let decided = conditions.iter().find(|c| c.str_at(&["status"]) == Some("True")).and_then(|c| c.str_at(&["type"]));
     let complete = decided == Some("Complete") && holds(request, "Complete");
     let failed = decided == Some("Failed");
-    let answered = request.get("status").is_some_and(|status| !status.is_null()) && !failed;
+    let waiting = Change::WaitingForPools.applies() && holds(request, WAITING);
+    let answered = request.get("status").is_some_and(|status| !status.is_null()) && !failed && !waiting;
     let sum = |member: &str| match answered {
         true => pools.iter().filter_map(|p| p.get(member)?.as_i64()).sum::<i64>().to_string(),
         false => "-".to_owned(),
     };
     let wrong = pools.iter().filter(|p| p.get("validationError").is_some_and(|e| !e.is_null())).count();
     let state = match (complete, failed) {
+        _ if waiting => WAITING.to_owned(),
         (true, _) if count > pools.len() as i64 => format!("Complete ({}/{count} pools)", pools.len()),
         (true, _) => "Complete".to_owned(),
         (_, true) => "Failed".to_owned(),

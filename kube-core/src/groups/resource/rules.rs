@@ -5,7 +5,7 @@ use apimachinery::{
     meta::{TimeForm, Timestamp, names},
 };
 
-use super::{deallocation, validation};
+use super::{conversion, deallocation, validation};
 use crate::{
     defaults::{each, number, pointer, text, within},
     strategy::{Rules, restore_metadata},
@@ -22,6 +22,7 @@ pub(super) const CLASSES: Rules = Rules::COUNTED
 pub(super) const CLAIMS: Rules = Rules::STATUS
     .returns_deleted()
     .defaults(claim)
+    .declared_path(conversion::declared_path)
     .status_alone()
     .status_update(|_, new, old| {
         restore_metadata(new, old);
@@ -35,21 +36,28 @@ pub(super) const CLAIMS: Rules = Rules::STATUS
 pub(super) const TEMPLATES: Rules = Rules::PLAIN
     .returns_deleted()
     .defaults(|template| within(template, "spec", |spec| within(spec, "spec", claim_spec)))
+    .declared_path(conversion::declared_path)
     .validate(validation::template)
-    .revalidate(|cx, new, _, errors| validation::template(cx, new, errors))
+    .revalidate(validation::template_again)
     .validate_update(validation::template_update);
 
 /// Rules for resource slices.
 pub(super) const SLICES: Rules = Rules { counts_dropped_fields: true, ..Rules::COUNTED }
     .returns_deleted()
     .defaults(slice)
+    .declared_path(conversion::declared_path)
     .validate(validation::slice)
     .validate_update(validation::slice_update)
     .warn(|_, slice, _| validation::slice_warnings(slice));
 
-/// Rules for DeviceTaintRule objects. Changing a taint's effect resets its `timeAdded`.
-pub(super) const TAINT_RULES: Rules = Rules::WORKLOAD
-    .returns_deleted()
+/// Rules for v1 DeviceTaintRules, whose updates need a resourceVersion, and whose deletion returns a `Status`.
+pub(super) const V1_TAINT_RULES: Rules = ALL_TAINT_RULES.conditional();
+
+/// Rules for the earlier versions of DeviceTaintRules.
+pub(super) const TAINT_RULES: Rules = ALL_TAINT_RULES.returns_deleted();
+
+/// What all versions share. Changing a taint's effect resets its `timeAdded`.
+const ALL_TAINT_RULES: Rules = Rules::WORKLOAD
     .defaults(|rule| within(rule, "spec", |spec| within(spec, "taint", taint)))
     .update(|_, new, old| {
         let at = |rule: &Value, member: &str| rule.at(&["spec", "taint", member]).cloned();
@@ -61,7 +69,8 @@ pub(super) const TAINT_RULES: Rules = Rules::WORKLOAD
     .status_update(|_, new, old| restore_metadata(new, old))
     .validate(|_, rule, errors| validation::taint_rule(rule, None, errors))
     .validate_update(|_, rule, old, errors| validation::taint_rule(rule, Some(old), errors))
-    .validate_status(|_, rule, _, errors| validation::taint_rule_status(rule, errors));
+    .validate_status(|_, rule, _, errors| validation::taint_rule_status(rule, errors))
+    .warn(|features, rule, _| validation::taint_rule_warnings(features, rule));
 
 fn claim(claim: &mut Value) {
     within(claim, "spec", claim_spec);

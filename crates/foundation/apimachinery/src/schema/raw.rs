@@ -3,6 +3,7 @@
 
 use crate::{
     Map, Value,
+    compatibility::Change,
     json::{
         self, JsonError,
         scan::{self, Step},
@@ -178,11 +179,17 @@ pub fn carry_over(new: &mut Value, old: &Value) {
     }
 }
 
-/// Returns the path of an immutable field whose value an update of the object or of its status keeps, but not its text.
-/// A patch counts as compacting the text, as upstream's does.
+/// Returns whether upstream refuses another notation of a field.
+fn has_fixed_text(field: &RawField) -> bool {
+    let is_claim_spec = field.group == "resource.k8s.io" && field.path[0] == "spec";
+    !(field.is_mutable || (is_claim_spec && Change::ReformattedOpaqueParameters.applies()))
+}
+
+/// Returns the path of a field with fixed text whose value an update of the object or of its status keeps, but not its
+/// text. A patch counts as compacting the text, as upstream's does.
 pub fn other_notation(new: &Value, old: &Value, subresource: &str, is_patch: bool) -> Option<String> {
-    let mut immutable =
-        fields_in(old).filter(|field| !field.is_mutable && (field.path[0] == "status") == (subresource == "status"));
+    let mut immutable = fields_in(old)
+        .filter(|field| has_fixed_text(field) && (field.path[0] == "status") == (subresource == "status"));
     let field = immutable.find(|field| is_rewritten_at(new, old, field.path, is_patch))?;
     Some(field.path.join(".").replace(".[]", EACH))
 }

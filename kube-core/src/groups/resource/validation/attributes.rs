@@ -1,6 +1,6 @@
 //! Validates attributes of devices.
 
-use apimachinery::{Value, meta::field_error::FieldError};
+use apimachinery::{Value, compatibility::Change, meta::field_error::FieldError};
 
 use super::names;
 use crate::{
@@ -11,6 +11,8 @@ use crate::{
 /// Maximum displayed length of an attribute or capacity name.
 const MAX_SHOWN: usize = names::MAX_DOMAIN + 1 + names::MAX_ID;
 const MAX_TEXT: usize = 64;
+/// Maximum length of a number in a version, so that it fits 64 bits.
+const MAX_DIGITS: usize = 18;
 const FORMS: [&str; 8] = ["bool", "int", "string", "version", "bools", "ints", "strings", "versions"];
 
 /// Validates each map key, reporting at the map's path, and each value with `rule`. Long keys are truncated.
@@ -81,10 +83,22 @@ fn version(version: &Field<'_>, errors: &mut Errors) {
     if !version.is_set() {
         return;
     }
-    if !is_semantic_version(version.text()) {
-        version.invalid("must be a string compatible with semver.org spec 2.0.0", errors);
+    let semantic = "must be a string compatible with semver.org spec 2.0.0";
+    if errors.enabled(Change::BoundedDeviceVersions) {
+        if !is_semantic_version(version.text()) || has_long_number(version.text()) {
+            version.invalid(format!("{semantic}, with at most {MAX_DIGITS} digits in numbers"), errors);
+        }
+    } else if !is_semantic_version(version.text()) {
+        version.invalid(semantic, errors);
     }
     text(version, errors);
+}
+
+/// Returns whether a number of a semantic version is too long. Its build metadata is text, even if it has only digits.
+fn has_long_number(version: &str) -> bool {
+    let without_build = version.split_once('+').map_or(version, |(rest, _)| rest);
+    let mut identifiers = without_build.splitn(2, '-').flat_map(|part| part.split('.'));
+    identifiers.any(|identifier| identifier.len() > MAX_DIGITS && identifier.bytes().all(|c| c.is_ascii_digit()))
 }
 
 fn is_semantic_version(text: &str) -> bool {
@@ -113,6 +127,19 @@ mod tests {
         for bad in ["1.2", "01.2.3", "1.2.3-01", "1.2.3-", "1.2.3+", "v1.2.3", "1.2.3.4", "1.2.3-a..b", "1.2.3+a+b", ""]
         {
             assert!(!is_semantic_version(bad), "{bad}");
+        }
+    }
+
+    #[test]
+    fn only_numbers_are_bounded() {
+        let digits = "9".repeat(MAX_DIGITS);
+        for (version, expect) in [
+            (format!("{digits}.0.0-{digits}"), false),
+            (format!("1.0.0-a-1{digits}+1{digits}"), false),
+            (format!("1.0.1{digits}-a"), true),
+            (format!("1.0.0-a.1{digits}"), true),
+        ] {
+            assert_eq!(has_long_number(&version), expect, "{version}");
         }
     }
 

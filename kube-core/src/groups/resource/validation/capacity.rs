@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use apimachinery::{
     compatibility::Change,
-    meta::{Quantity, field_error::FieldError},
+    meta::{Quantity, field_error::FieldError, quantity::Format},
 };
 use registry::features::FeatureGate;
 
@@ -31,6 +31,13 @@ pub(super) fn capacity(device: &Field<'_>, errors: &mut Errors) {
         }
     };
     entries(&capacity, rule, errors);
+}
+
+/// Validates the names in a map of amounts. The rules for its size and values are declared.
+pub(super) fn amount_names(amounts: &Field<'_>, errors: &mut Errors) {
+    if errors.enabled(Change::ValidatedCapacityNames) {
+        entries(amounts, |_, _| {}, errors);
+    }
 }
 
 fn request_policy(policy: &Field<'_>, most: &Quantity, errors: &mut Errors) {
@@ -69,7 +76,9 @@ fn valid_values(values: &Field<'_>, default: &Quantity, most: &Quantity, errors:
         let mut seen = HashSet::new();
         for i in 0..values.len() {
             let value = values.index(i).quantity();
-            let key = if errors.enabled(FRACTIONS) && is_fractional(&value) {
+            let key = if errors.enabled(FRACTIONS) && errors.enabled(Change::CanonicalCapacityDuplicates) {
+                decimal_text(&value)
+            } else if errors.enabled(FRACTIONS) && is_fractional(&value) {
                 value.as_f64().to_string()
             } else {
                 value.value().to_string()
@@ -125,6 +134,16 @@ fn valid_range(range: &Field<'_>, default: &Quantity, most: &Quantity, errors: &
             if in_thousandths { Quantity::milli_value } else { |amount| amount.wrapping_scaled(0) };
         steps(&step, &least, &[Some(default.clone()), max.is_set().then(|| max.quantity())], unit, errors);
     }
+}
+
+/// Returns an amount's canonical text with a decimal suffix, which is the same for all of its notations.
+fn decimal_text(amount: &Quantity) -> String {
+    // A sum has the format of its first term that is not zero.
+    let one = Quantity::new(1, Format::DecimalSI);
+    let mut sum = one.clone();
+    sum.add(amount);
+    sum.sub(&one);
+    sum.text().to_string()
 }
 
 fn is_fractional(amount: &Quantity) -> bool {

@@ -17,11 +17,11 @@ mod taints;
 mod tests;
 
 use apimachinery::{Value, meta::field_error::FieldError};
-pub(super) use claim::{claim, claim_update, template, template_update};
+pub(super) use claim::{claim, claim_update, template, template_again, template_update};
 pub(super) use class::{class, class_update};
 pub(super) use slice::{slice, slice_update, slice_warnings};
 pub(super) use status::claim_status;
-pub(super) use taints::{taint_rule, taint_rule_status};
+pub(super) use taints::{taint_rule, taint_rule_status, taint_rule_warnings};
 
 use crate::validation::{Errors, Field, Seen};
 

@@ -1,6 +1,9 @@
 //! Validates the names of drivers, pools, devices, attributes, and capacities.
 
-use apimachinery::meta::{field_error::FieldError, names};
+use apimachinery::{
+    compatibility::Change,
+    meta::{field_error::FieldError, names},
+};
 
 use crate::{
     groups::core::pods::validation::sources::csi_driver,
@@ -56,7 +59,10 @@ pub(super) fn qualified(place: &Field<'_>, name: &str, errors: &mut Errors) {
                 identifier(place, id, errors);
             }
         }
-        _ => {} // upstream checks names with at most one slash and accepts the rest
+        _ if errors.enabled(Change::SingleSlashDeviceNames) => {
+            place.invalid_as(name, "must not contain more than one slash", errors);
+        }
+        _ => {} // earlier releases check names with at most one slash and accept the rest
     }
 }
 

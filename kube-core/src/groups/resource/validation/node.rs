@@ -1,5 +1,8 @@
 //! Validates what devices need of their node: its own resources, and the kubelet's calls to the driver.
 
+use apimachinery::compatibility::Change;
+
+use super::names;
 use crate::{
     groups::core::pods::claimed::{overhead, resource_name},
     validation::{Errors, Field},
@@ -35,9 +38,18 @@ fn mapping(mapping: &Field<'_>, capacity: &Field<'_>, errors: &mut Errors) {
 
 /// Checks that a key, if set, names one of the device's capacities.
 pub(super) fn capacity_key(key: &Field<'_>, capacity: &Field<'_>, errors: &mut Errors) {
-    if key.is_set() && key.is_empty() {
-        key.invalid("capacityKey must not be an empty string", errors);
-    } else if key.is_set() && !capacity.key(key.text()).is_set() {
+    if !key.is_set() {
+        return;
+    }
+    if key.is_empty() {
+        return key.invalid("capacityKey must not be an empty string", errors);
+    }
+
+    let found = errors.len();
+    if errors.enabled(Change::ValidatedCapacityNames) {
+        names::qualified(key, key.text(), errors);
+    }
+    if errors.len() == found && !capacity.key(key.text()).is_set() {
         key.not_found(errors);
     }
 }

@@ -2,10 +2,10 @@
 
 use std::collections::{HashMap, HashSet};
 
-use apimachinery::Value;
+use apimachinery::{Value, fields::items};
 use registry::features::FeatureGate;
 
-use super::{config, list, named, names, selector, taints, texts};
+use super::{capacity, config, list, named, names, selector, taints, texts};
 use crate::validation::{Errors, Field};
 
 /// Maximum number of requests or request references.
@@ -55,10 +55,11 @@ impl<'a> Requests<'a> {
     }
 }
 
-/// Validates a claim's `devices`.
-pub(super) fn devices(devices: &Field<'_>, errors: &mut Errors) {
+/// Validates a claim's `devices`. `old` has those of the stored template in an update, and is null otherwise.
+pub(super) fn devices(devices: &Field<'_>, old: &Value, errors: &mut Errors) {
     let requests = Requests::of(devices);
-    named(&devices.at("requests"), MAX_ITEMS, "name", |item, errors| request(&item, errors), errors);
+    let request = |item: Field<'_>, errors: &mut Errors| request(&item, namesake(old, "requests", &item), errors);
+    named(&devices.at("requests"), MAX_ITEMS, "name", request, errors);
     let constraint = |item: Field<'_>, errors: &mut Errors| constraint(&item, &requests, errors);
     list(&devices.at("constraints"), MAX_CONSTRAINTS, constraint, errors);
     let config = |item: Field<'_>, errors: &mut Errors| {
@@ -69,7 +70,13 @@ pub(super) fn devices(devices: &Field<'_>, errors: &mut Errors) {
     super::derived::attributes(devices, errors);
 }
 
-fn request(request: &Field<'_>, errors: &mut Errors) {
+/// Returns the first item in a list of `old` that has the name of `item`, or null.
+fn namesake<'a>(old: &'a Value, list: &str, item: &Field<'_>) -> &'a Value {
+    let name = item.value().get("name");
+    items(old, &[list]).iter().find(|other| other.get("name") == name).unwrap_or(&Value::Null)
+}
+
+fn request(request: &Field<'_>, old: &Value, errors: &mut Errors) {
     names::label(&request.at("name"), errors);
     let (exactly, alternatives) = (request.at("exactly"), request.at("firstAvailable"));
     match (exactly.is_set(), !alternatives.is_empty()) {
@@ -78,11 +85,11 @@ fn request(request: &Field<'_>, errors: &mut Errors) {
             let detail = "exactly one of `exactly` or `firstAvailable` is required, but multiple fields are set";
             request.invalid_as(Value::Null, detail, errors);
         }
-        (true, false) => choice(&exactly, errors),
+        (true, false) => choice(&exactly, old.get("exactly").unwrap_or(&Value::Null), errors),
         (false, true) => {
             let alternative = |item: Field<'_>, errors: &mut Errors| {
                 names::label(&item.at("name"), errors);
-                choice(&item, errors);
+                choice(&item, namesake(old, "firstAvailable", &item), errors);
             };
             named(&alternatives, MAX_ALTERNATIVES, "name", alternative, errors);
         }
@@ -90,7 +97,7 @@ fn request(request: &Field<'_>, errors: &mut Errors) {
 }
 
 /// Validates the device selection and count.
-fn choice(choice: &Field<'_>, errors: &mut Errors) {
+fn choice(choice: &Field<'_>, old: &Value, errors: &mut Errors) {
     choice.at("deviceClassName").check_given(apimachinery::meta::names::dns1123_subdomain, errors);
     selectors(&choice.at("selectors"), false, errors);
     let (mode, count) = (choice.at("allocationMode"), choice.at("count"));
@@ -104,6 +111,13 @@ fn choice(choice: &Field<'_>, errors: &mut Errors) {
         _ => mode.one_of(MODES, errors),
     }
     choice.at("tolerations").each(|toleration| taints::toleration(&toleration, errors));
+
+    // A template cannot change, so one that was stored with invalid names must stay updatable.
+    let wanted = choice.at("capacity");
+    let amounts = wanted.at("requests");
+    if !old.at(&["capacity", "requests"]).is_some_and(|before| amounts.value().semantic_eq(before)) {
+        capacity::amount_names(&amounts, errors);
+    }
 }
 
 /// Validates device selector expressions.

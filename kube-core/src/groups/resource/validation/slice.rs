@@ -4,6 +4,7 @@ use std::collections::HashMap;
 
 use apimachinery::{
     Value,
+    compatibility::Change,
     meta::{field_error::FieldError, go_text, names as rules},
 };
 use registry::resource::WriteContext;
@@ -68,15 +69,12 @@ fn spec(spec: &Field<'_>, old: Option<&Field<'_>>, errors: &mut Errors) {
     let has = |member: &str| devices.items().iter().any(|d| !Field::root(d).at(member).is_empty());
     let elaborate = has("taints") || has("consumesCounters") || devices.items().iter().any(attributes::has_lists);
     let most = if elaborate { MAX_ELABORATE_DEVICES } else { MAX_DEVICES };
-    let by_device = spec.at("perDeviceNodeSelection").is_true();
-    let before = old.map(|old| by_name(old.value())).unwrap_or_default();
-    let rule = |item: Field<'_>, errors: &mut Errors| {
-        let old = before.get(item.at("name").text()).copied();
-        device(&item, old, by_device, errors);
-    };
-    named(&devices, most, "name", rule, errors);
-    let set = |set: Field<'_>, errors: &mut Errors| counter_set(&set, "name", errors);
-    named(&counters, MAX_COUNTER_SETS, "name", set, errors);
+    if errors.enabled(Change::ToleratedDeviceLists) {
+        changed_lists(spec, old, most, errors);
+    } else {
+        all_lists(spec, old, most, errors);
+    }
+
     let partition_type = spec.at("partitionTypeAttribute");
     if partition_type.is_set() && !has("consumesCounters") {
         partition_type.invalid("may only be set on a slice which declares devices that consume counters", errors);
@@ -84,6 +82,47 @@ fn spec(spec: &Field<'_>, old: Option<&Field<'_>>, errors: &mut Errors) {
         partition_types(spec, &partition_type, errors);
     }
     node::skipped_operations(spec, errors);
+}
+
+/// Validates the list of devices and the list of counters, unless an update leaves that list as it is.
+fn changed_lists(spec: &Field<'_>, old: Option<&Field<'_>>, most_devices: usize, errors: &mut Errors) {
+    let is_changed = |member: &str| old.is_none_or(|old| !spec.at(member).same(&old.at(member)));
+    let devices = spec.at("devices");
+    let has_new_devices = is_changed("devices");
+    if has_new_devices {
+        let rule = |device: Field<'_>, errors: &mut Errors| {
+            device_properties(&device, None, errors);
+            device_needs(&device, errors);
+        };
+        named(&devices, most_devices, "name", rule, errors);
+    }
+
+    if has_new_devices || is_changed("perDeviceNodeSelection") {
+        let by_device = spec.at("perDeviceNodeSelection").is_true();
+        devices.each(|device| device_nodes(&device, by_device, errors));
+    }
+
+    if is_changed("sharedCounters") {
+        shared_counters(spec, errors);
+    }
+}
+
+/// Validates all devices and counters. Only some members of a device pass because they are unchanged.
+fn all_lists(spec: &Field<'_>, old: Option<&Field<'_>>, most_devices: usize, errors: &mut Errors) {
+    let by_device = spec.at("perDeviceNodeSelection").is_true();
+    let before = old.map(|old| by_name(old.value())).unwrap_or_default();
+    let rule = |device: Field<'_>, errors: &mut Errors| {
+        device_properties(&device, before.get(device.at("name").text()).copied(), errors);
+        device_nodes(&device, by_device, errors);
+        device_needs(&device, errors);
+    };
+    named(&spec.at("devices"), most_devices, "name", rule, errors);
+    shared_counters(spec, errors);
+}
+
+fn shared_counters(spec: &Field<'_>, errors: &mut Errors) {
+    let set = |set: Field<'_>, errors: &mut Errors| counter_set(&set, "name", errors);
+    named(&spec.at("sharedCounters"), MAX_COUNTER_SETS, "name", set, errors);
 }
 
 /// Checks that each device that consumes counters has the attribute that names its type of partition.
@@ -144,8 +183,8 @@ fn selection(holder: &Field<'_>, empty_name: &str, flags: &[&'static str], error
         set.push("nodeSelector");
         node_selector(&selector, &|| false, errors);
         let terms = selector.at("nodeSelectorTerms");
-        // Per-device selectors may have several terms.
-        if flags.len() > 1 && terms.len() != 1 {
+        let is_of_slice = flags.len() > 1;
+        if (is_of_slice || errors.enabled(Change::SingleDeviceNodeTerm)) && terms.len() != 1 {
             let value = shown("[]NodeSelectorTerm", terms.value());
             terms.invalid_as(value, "must have exactly one node selector term", errors);
         }
@@ -177,7 +216,8 @@ fn nodes(spec: &Field<'_>, errors: &mut Errors) {
     }
 }
 
-fn device(device: &Field<'_>, old: Option<&Value>, by_device: bool, errors: &mut Errors) {
+/// Validates a device's name, attributes, capacity, taints and counters.
+fn device_properties(device: &Field<'_>, old: Option<&Value>, errors: &mut Errors) {
     names::label(&device.at("name"), errors);
     let attributes = device.at("attributes");
     let total = attributes.len() + device.at("capacity").len();
@@ -191,11 +231,17 @@ fn device(device: &Field<'_>, old: Option<&Value>, by_device: bool, errors: &mut
         device.invalid_as(values as i64, detail, errors);
     }
     attributes::entries(&attributes, attributes::attribute, errors);
-    capacity::capacity(device, errors);
+    let keeps_capacity = |old: &Value| device.at("capacity").same(&Field::root(old).at("capacity"));
+    if !(errors.enabled(Change::ToleratedDeviceCapacity) && old.is_some_and(keeps_capacity)) {
+        capacity::capacity(device, errors);
+    }
     taints::taints(&device.at("taints"), old, errors);
     let consumption = |set: Field<'_>, errors: &mut Errors| counter_set(&set, "counterSet", errors);
     named(&device.at("consumesCounters"), MAX_CONSUMPTIONS, "counterSet", consumption, errors);
-    device_nodes(device, by_device, errors);
+}
+
+/// Validates what a device waits for, and what it takes from its node.
+fn device_needs(device: &Field<'_>, errors: &mut Errors) {
     taints::binding_conditions(device, errors);
     node_allocatable_mappings(device, errors);
     node::allocatable_resources(device, errors);

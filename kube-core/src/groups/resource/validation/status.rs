@@ -4,6 +4,7 @@ use std::collections::HashSet;
 
 use apimachinery::{
     Value,
+    compatibility::Change,
     meta::{
         field_error::{BadValue, FieldError},
         ip,
@@ -11,7 +12,7 @@ use apimachinery::{
 };
 use registry::resource::WriteContext;
 
-use super::{config, list, names, requests::Requests, taints, texts};
+use super::{capacity, config, list, names, requests::Requests, taints, texts};
 use crate::{
     groups::{
         core::pods::validation::{internal::shown, node_selector},
@@ -88,11 +89,15 @@ fn results(devices: &Field<'_>, requests: &Requests<'_>, errors: &mut Errors) {
         names::pool(&result.at("pool"), errors);
         names::label(&result.at("device"), errors);
         taints::binding_conditions(&result, errors);
+        if errors.enabled(Change::ValidatedResultTolerations) {
+            result.at("tolerations").each(|toleration| taints::toleration(&toleration, errors));
+        }
         let share = result.at("shareID");
         if share.is_set() {
             names::share(&share, errors);
         }
         super::node::skipped_operations(&result, errors);
+        capacity::amount_names(&result.at("consumedCapacity"), errors);
     };
     list(&devices.at("results"), MAX_RESULTS, result, errors);
     let configuration = |item: Field<'_>, errors: &mut Errors| {

@@ -2,8 +2,10 @@
 
 use apimachinery::{
     Value,
+    compatibility::Change,
     meta::{field_error::FieldError, names},
 };
+use registry::features::Features;
 
 use super::list;
 use crate::validation::{Content, Errors, Field, Seen};
@@ -64,6 +66,19 @@ pub(in crate::groups::resource) fn taint_rule(rule: &Field<'_>, old: Option<&Fie
     let old_spec = old.map(|old| old.at("spec"));
     let old_taint = old_spec.as_ref().map(|spec| spec.at("taint"));
     taint(&spec.at("taint"), old_taint.as_ref(), errors);
+}
+
+/// Warns about a rule that selects all devices without saying so.
+pub(in crate::groups::resource) fn taint_rule_warnings(features: &Features, rule: &Value) -> Vec<String> {
+    let selector = Field::root(rule.at(&["spec", "deviceSelector"]).unwrap_or(&Value::Null));
+    let is_empty = selector.is_set() && selector.keys().all(|member| !selector.at(member).is_set());
+    if !is_empty || !features.enabled(Change::EmptyTaintSelectorWarning) {
+        return Vec::new();
+    }
+
+    let warning = "spec.deviceSelector: an empty selector matches every device from every driver in the cluster; set \
+                   `all: true` to make this explicit and silence this warning";
+    vec![warning.to_owned()]
 }
 
 /// Validates the status of a device taint rule.
