@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use apimachinery::{
     Value,
+    compatibility::Change,
     meta::{Meta, go_text::quote, status::Status},
 };
 use async_trait::async_trait;
@@ -16,9 +17,20 @@ use registry::{
 
 const GROUP: &str = "scheduling.k8s.io";
 const FINALIZER: &str = "scheduling.k8s.io/podgroup-protection";
+const COMPOSITE_FINALIZER: &str = "scheduling.k8s.io/compositepodgroup-protection";
 
 fn makes_group(a: &Attributes<'_>) -> bool {
     a.operation == Operation::Create && a.is_of(GROUP, "podgroups") && a.subresource.is_empty()
+}
+
+/// Returns the finalizer that protects the object of this write, if it is a new group.
+fn finalizer_of(a: &Attributes<'_>) -> Option<&'static str> {
+    if makes_group(a) {
+        return Some(FINALIZER);
+    }
+    let makes_composite =
+        a.operation == Operation::Create && a.is_of(GROUP, "compositepodgroups") && a.subresource.is_empty();
+    (makes_composite && Change::CompositeGroupProtection.applies()).then_some(COMPOSITE_FINALIZER)
 }
 
 /// The PodGroupProtection plugin.
@@ -31,13 +43,11 @@ impl Admission for Protection {
     }
 
     async fn mutate(&self, a: &Attributes<'_>, group: &mut Value, _warnings: &mut Vec<String>) -> Result<(), Status> {
-        if !makes_group(a) {
-            return Ok(());
-        }
+        let Some(protection) = finalizer_of(a) else { return Ok(()) };
         let mut finalizers =
             group.at(&["metadata", "finalizers"]).and_then(Value::as_array).unwrap_or_default().to_vec();
-        if finalizers.iter().all(|finalizer| finalizer.as_str() != Some(FINALIZER)) {
-            finalizers.push(FINALIZER.into());
+        if finalizers.iter().all(|finalizer| finalizer.as_str() != Some(protection)) {
+            finalizers.push(protection.into());
             group.set(&["metadata", "finalizers"], finalizers);
         }
         Ok(())

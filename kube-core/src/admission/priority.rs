@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use apimachinery::{
     Value,
+    compatibility::Change,
     meta::{refusal::RefusalCause, status::Status},
     object,
 };
@@ -143,7 +144,8 @@ impl Priority {
             return Err(a.forbidden(group, why));
         }
         group.set(&["spec", "priority"], priority);
-        if self.classes.settings().features.enabled(FeatureGate::PodGroupPreemptionPolicy) {
+        let features = &self.classes.settings().features;
+        if features.enabled(FeatureGate::PodGroupPreemptionPolicy) || features.enabled(Change::GroupPreemptionPolicy) {
             set_preemption_policy(a, group, class.as_ref(), noun)?;
         }
         Ok(())

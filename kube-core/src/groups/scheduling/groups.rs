@@ -1,14 +1,15 @@
 //! PodGroups and CompositePodGroups: the pods that are scheduled together. Most of their validation is declared.
 
-use apimachinery::{Value, object};
+use apimachinery::{Value, compatibility::Change, meta::BadValue, object};
 use registry::{
+    features::{Feature, FeatureGate},
     printer::{AGE, Doc, Heading, NAME, NONE, Table, age, items, name, text, text_or},
     resource::WriteContext,
 };
 
 use crate::{
     defaults::{pointer, within},
-    strategy::{Rules, restore_metadata},
+    strategy::{FeatureRules, Rules, restore_metadata},
     validation::{Errors, Field},
 };
 
@@ -20,20 +21,54 @@ pub(super) const V1ALPHA2_GROUPS: Rules =
         .status_update(|_, new, old| restore_metadata(new, old))
         .validate_status(status);
 
+/// The change that ends the gate PodGroupPreemptionPolicy, and makes its field part of every group.
+pub(super) const UNGATED_PREEMPTION: Feature = Feature::Change(Change::GroupPreemptionPolicy);
+
+/// The default that a group has under the gate.
+const PREEMPTION_DEFAULT: &[FeatureRules] = &[FeatureRules::defaults(FeatureGate::PodGroupPreemptionPolicy, |group| {
+    within(group, "spec", |spec| pointer(spec, "preemptionPolicy", "PreemptLowerPriority"));
+})];
+
 /// Rules for composite pod groups.
-pub(super) const COMPOSITE_GROUPS: Rules = Rules::STATUS
+pub(super) const COMPOSITE_GROUPS: Rules =
+    COMPOSITES.features(PREEMPTION_DEFAULT).when(UNGATED_PREEMPTION, &COMPOSITES);
+
+/// Rules for pod groups.
+pub(super) const GROUPS: Rules = LEAVES.features(PREEMPTION_DEFAULT).when(UNGATED_PREEMPTION, &LEAVES);
+
+const COMPOSITES: Rules = Rules::STATUS
     .conditional()
     .defaults(|group| within(group, "spec", |spec| pointer(spec, "disruptionMode", object! { "single" => object! {} })))
     .status_alone()
+    .validate(|_, group, errors| disruption_mode(&group.at("spec"), errors))
+    .validate_update(|_, _, _, _| {})
     .validate_status(status);
 
-/// Rules for pod groups.
-pub(super) const GROUPS: Rules = COMPOSITE_GROUPS.validate(parent).validate_update(|_, _, _, _| {});
+const LEAVES: Rules = COMPOSITES.validate(leaf);
 
-fn parent(_cx: &WriteContext<'_>, group: &Field<'_>, errors: &mut Errors) {
+fn leaf(_cx: &WriteContext<'_>, group: &Field<'_>, errors: &mut Errors) {
     let spec = group.at("spec");
     if spec.at("parentCompositePodGroupName").is_set() && !spec.at("workloadRef").is_set() {
         spec.at("workloadRef").required("must be set when parentCompositePodGroupName is set", errors);
+    }
+    disruption_mode(&spec, errors);
+}
+
+/// Returns whether the pods of a group or template are scheduled all at once.
+pub(super) fn is_gang(spec: &Field<'_>) -> bool {
+    spec.at("schedulingPolicy").at("gang").is_set()
+}
+
+/// Returns whether the pods of a group or template are disrupted all at once.
+pub(super) fn is_disrupted_whole(spec: &Field<'_>) -> bool {
+    spec.at("disruptionMode").at("all").is_set()
+}
+
+/// Checks that only a gang is disrupted as a whole.
+pub(super) fn disruption_mode(spec: &Field<'_>, errors: &mut Errors) {
+    if errors.enabled(Change::ConsistentWorkloads) && is_disrupted_whole(spec) && !is_gang(spec) {
+        let detail = r#"cannot have "all" disruption mode when scheduling policy is other than "gang""#;
+        spec.at("disruptionMode").invalid_as(BadValue::Omitted, detail, errors);
     }
 }
 
@@ -77,8 +112,7 @@ pub(super) const COMPOSITE_TABLE: Table = Table::new(
 );
 
 fn policy(group: &Value) -> Value {
-    let is_gang = group.at(&["spec", "schedulingPolicy", "gang"]).is_some_and(|gang| !gang.is_null());
-    Value::from(if is_gang { "Gang" } else { "Basic" })
+    Value::from(if is_gang(&Field::root(group).at("spec")) { "Gang" } else { "Basic" })
 }
 
 fn workload(group: &Value) -> Value {

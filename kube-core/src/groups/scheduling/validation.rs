@@ -1,5 +1,6 @@
 //! Validates scheduling.k8s.io PriorityClasses.
 
+use apimachinery::compatibility::Change;
 use registry::resource::WriteContext;
 
 use crate::validation::{Errors, Field};
@@ -39,8 +40,13 @@ fn not_the_systems(class: &Field<'_>, name: &str) -> Option<String> {
 }
 
 pub(super) fn class_update(_cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
-    if new.at("value").int_or_zero() != old.at("value").int_or_zero() {
-        new.at("value").forbidden("may not be changed in an update.", errors);
+    let value = new.at("value");
+    if value.int_or_zero() != old.at("value").int_or_zero() {
+        if errors.enabled(Change::ImmutablePriorityValue) {
+            value.invalid_as(value.int_or_zero(), "field is immutable", errors);
+        } else {
+            value.forbidden("may not be changed in an update.", errors);
+        }
     }
     new.at("preemptionPolicy").immutable(&old.at("preemptionPolicy"), errors);
 }
