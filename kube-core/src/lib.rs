@@ -21,6 +21,7 @@ mod late;
 pub mod leader_election;
 mod namespaces;
 pub mod node_authorizer;
+pub mod node_selector;
 mod printer;
 mod retired;
 mod review;

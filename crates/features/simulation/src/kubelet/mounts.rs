@@ -9,11 +9,11 @@ use apimachinery::{
     meta::{Meta, status::Status},
 };
 use controllers::framework::{ControllerContext, objects::Key};
+use kube_core::node_selector::NodeSelector;
 
 use super::spec::{PodSpec, Refusal, name};
 use crate::{
     controller::{cached, named},
-    placement::NodeSelector,
     volumes::{CLAIMS, CLASSES, PROVISIONED_BY, PROVISIONER, VOLUMES, claims_of, not_owner},
 };
 

@@ -7,6 +7,7 @@ use apimachinery::{
     meta::Meta,
 };
 use controllers::framework::{ControllerContext, objects::Key};
+use kube_core::node_selector::NodeSelector;
 use storage::cache::Object;
 
 use super::{
@@ -15,7 +16,6 @@ use super::{
 };
 use crate::{
     controller::{part, peek, peek_all},
-    placement::NodeSelector,
     volumes::{
         BIND_COMPLETED, CAPACITY, CLAIMS, CLASSES, REQUEST, SELECTED_NODE, VOLUMES, allowed_nodes, class_name,
         is_open_to, not_owner, satisfies, selects, size, waits_for_consumer,

@@ -12,13 +12,13 @@ use apimachinery::{
     meta::{LabelSelector, Meta, Quantity},
     object,
 };
-use kube_core::simulated::{amounts_in, pod_requests};
+use kube_core::{
+    node_selector::NodeSelector,
+    simulated::{amounts_in, pod_requests},
+};
 use storage::cache::Labels;
 
-use crate::{
-    placement::{NodeSelector, tolerates},
-    volumes::claims_of,
-};
+use crate::{placement::tolerates, volumes::claims_of};
 
 /// The members of a spec whose rules are not enforced.
 const UNENFORCED: [&str; 2] = ["resourceClaims", "schedulingGroup"];
