@@ -1,9 +1,12 @@
-//! NodeDeclaredFeatureValidator: allows updates to a bound pod only if its node declares the features they need.
+//! NodeDeclaredFeatureValidator: allows updates to a bound pod only if its node declares the features they need. A
+//! device may take some of a node's own resources only if that node declares that it accounts for them.
 
 use std::{collections::HashSet, sync::Arc};
 
 use apimachinery::{
     Value,
+    compatibility::Change,
+    fields::{flag, items, present, text},
     meta::{Quantity, go_text::quote, status::Status},
     schema::{Schema, align_quantities},
 };
@@ -11,7 +14,13 @@ use async_trait::async_trait;
 use registry::{
     Lister,
     admission::{Admission, Attributes, Operation, Steps},
+    features::FeatureGate,
 };
+
+use crate::node_selector::NodeSelector;
+
+/// What a node declares if it accounts for the resources that devices take from it.
+const EXTRA_RESOURCES: &str = "DRAExtraNodeAllocatableResources";
 
 /// The NodeDeclaredFeatureValidator plugin.
 pub(super) struct DeclaredFeatures(pub(super) Arc<Lister>);
@@ -23,10 +32,60 @@ impl Admission for DeclaredFeatures {
     }
 
     fn is_noop_for(&self, a: &Attributes<'_>) -> bool {
+        if is_of_slice(a) {
+            let features = &self.0.settings().features;
+            return !matches!(a.operation, Operation::Create | Operation::Update)
+                || !features.enabled(FeatureGate::DRANodeAllocatableResources)
+                || !features.enabled(Change::ExtraNodeAllocatableResources);
+        }
         a.operation != Operation::Update || !a.is_of("", "pods") || !matches!(a.subresource, "" | "resize")
     }
 
-    async fn validate(&self, a: &Attributes<'_>, pod: &Value, _warnings: &mut Vec<String>) -> Result<(), Status> {
+    async fn validate(&self, a: &Attributes<'_>, object: &Value, _warnings: &mut Vec<String>) -> Result<(), Status> {
+        if is_of_slice(a) { self.check_slice(a, object).await } else { self.check_pod(a, object).await }
+    }
+}
+
+impl DeclaredFeatures {
+    /// Checks each node that can use a device with node allocatable resources.
+    async fn check_slice(&self, a: &Attributes<'_>, slice: &Value) -> Result<(), Status> {
+        let spec = slice.get("spec").unwrap_or(&Value::Null);
+        let is_by_device = flag(spec, &["perDeviceNodeSelection"]);
+        let devices: Vec<&Value> = items(spec, &["devices"]).iter().filter(|it| takes_node_resources(it)).collect();
+
+        // Unless each device selects its own nodes, the first one stands for all.
+        let mut selectors = Vec::new();
+        for device in devices.into_iter().take(if is_by_device { usize::MAX } else { 1 }) {
+            let selection = if is_by_device { device } else { spec };
+            let name = text(selection, &["nodeName"]);
+            if name.is_empty() {
+                selectors.push(NodeSelector::required(present(selection, &["nodeSelector"])));
+                continue;
+            }
+            let node = self.0.get_value("", name).await.map_err(|status| match status.code {
+                404 => {
+                    let device = quote(text(device, &["name"]));
+                    a.forbidden(slice, format!("node {} not found for device {device}", quote(name)))
+                }
+                _ => status,
+            })?;
+            require_extra_resources(a, slice, &node)?;
+        }
+        if selectors.is_empty() {
+            return Ok(());
+        }
+
+        let snapshot = self.0.synced().await?;
+        for node in self.0.objects(&snapshot, "") {
+            let node = node?;
+            if selectors.iter().any(|selector| selector.matches(node.name(), node.labels())) {
+                require_extra_resources(a, slice, &self.0.decode(&node.json())?)?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn check_pod(&self, a: &Attributes<'_>, pod: &Value) -> Result<(), Status> {
         let node = pod.str_at(&["spec", "nodeName"]).unwrap_or_default();
         let Some(old) = a.old.filter(|_| !node.is_empty()) else { return Ok(()) };
         let generation = |pod: &Value| pod.at(&["metadata", "generation"]).and_then(Value::as_i64);
@@ -51,6 +110,22 @@ impl Admission for DeclaredFeatures {
         let missing = missing.join(", ");
         Err(a.forbidden(pod, format!("pod update requires features {missing} which are not available on node {shown}")))
     }
+}
+
+fn is_of_slice(a: &Attributes<'_>) -> bool {
+    a.is_of("resource.k8s.io", "resourceslices")
+}
+
+fn takes_node_resources(device: &Value) -> bool {
+    device.get("nodeAllocatableResources").and_then(Value::as_object).is_some_and(|resources| !resources.is_empty())
+}
+
+fn require_extra_resources(a: &Attributes<'_>, slice: &Value, node: &Value) -> Result<(), Status> {
+    if items(node, &["status", "declaredFeatures"]).iter().any(|feature| feature.as_str() == Some(EXTRA_RESOURCES)) {
+        return Ok(());
+    }
+    let name = quote(text(node, &["metadata", "name"]));
+    Err(a.forbidden(slice, format!("node {name} does not support {EXTRA_RESOURCES} feature")))
 }
 
 /// Returns the node features that this change requires.

@@ -55,7 +55,8 @@ impl Ask {
             name: if a.name.is_empty() { Meta::of(object).name().into() } else { a.name.into() },
             object: object.clone(),
             old: a.old.filter(|_| a.operation == Operation::Update).cloned(),
-            is_status: a.subresource == "status",
+            // A pod's status does not report usage here, but grants it more resources.
+            is_status: a.subresource == "status" && !a.is_of("", "pods"),
             dry_run: a.dry_run,
             audit: a.audit.clone(),
         }

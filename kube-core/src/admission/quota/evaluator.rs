@@ -12,7 +12,7 @@ use registry::{
 };
 
 use super::{extended_resources::ExtendedResources, pods, scopes, scopes::Scope};
-use crate::groups::core::pods::Amounts;
+use crate::groups::core::pods::{Amounts, claimed};
 
 /// An upper bound on the number of devices per claim.
 const MAX_DEVICES: i64 = 32;
@@ -70,7 +70,12 @@ impl Evaluator {
             ("", "pods") => {
                 // A deadline is the only scope that an update of the pod itself can change.
                 let moves = || a.old.is_some_and(|old| scopes::ends_by_itself(old) != scopes::ends_by_itself(object));
-                let counts = if whole { creates || moves() } else { !creates && a.subresource == "resize" };
+                let counts = match a.subresource {
+                    "" => creates || moves(),
+                    "resize" => !creates,
+                    "status" => a.old.is_some_and(|old| claimed::extra::grants_resources(object, old)),
+                    _ => false,
+                };
                 counts.then(|| Evaluator::pods(features))
             }
             ("", "services") => whole.then_some(Evaluator::Services),

@@ -1,8 +1,10 @@
 //! The CPU, memory and huge pages that a pod gets through its resource claims.
 
+pub(crate) mod extra;
+
 use std::collections::HashMap;
 
-use apimachinery::{Str, Value, meta::Quantity};
+use apimachinery::{Str, Value, compatibility::Change, meta::Quantity};
 use registry::printer::items;
 
 use super::resources::{Amounts, add, amounts_in, container_limits, container_requests, is_pod_level};
@@ -22,7 +24,8 @@ pub(super) fn validate(claim: &Field<'_>, errors: &mut Errors) {
 
 /// Checks that a claim can provide the resource.
 pub(crate) fn resource_name(place: &Field<'_>, name: &str, errors: &mut Errors) {
-    if !is_pod_level(name) {
+    let is_storage = name == "ephemeral-storage" && errors.enabled(Change::ExtraNodeAllocatableResources);
+    if !is_pod_level(name) && !is_storage {
         place.invalid_as(name, "must be a node allocatable resource name", errors);
     }
 }
@@ -68,25 +71,37 @@ pub(super) fn shortfall(spec: &Value, claims: &[Value]) -> Option<String> {
         single.retain(|name, _| !is_huge_pages(name));
         users.iter().filter_map(Value::as_str).for_each(|user| add(by_container.entry(user).or_default(), &single));
     }
-    let [own_requests, own_limits] = ["requests", "limits"].map(|list| amounts_in(spec.at(&["resources", list])));
-    let exceeded = |needed: Amounts, own: &Amounts, counts: &dyn Fn(&str) -> bool| {
-        let mut counted = needed.into_iter().filter(|(name, _)| counts(name));
-        counted.find(|(name, amount)| own.get(name).is_some_and(|own| amount > own)).map(|(name, _)| name)
-    };
+    total_shortfall(spec, requests, limits).or_else(|| {
+        items(spec, &["containers"]).iter().find_map(|container| {
+            let added = by_container.remove(container.str_at(&["name"])?).unwrap_or_default();
+            container_shortfall(spec, container, added)
+        })
+    })
+}
+
+/// Returns why a pod's own requests and limits do not cover these totals of its containers and claims, if so.
+fn total_shortfall(spec: &Value, requests: Amounts, limits: Amounts) -> Option<String> {
     const ALL: &str = "is insufficient to cover the aggregated container and node-allocatable DRA";
-    if let Some(name) = exceeded(requests, &own_requests, &is_pod_level) {
+    if let Some(name) = exceeded(requests, spec.at(&["resources", "requests"]), &is_pod_level) {
         return Some(format!("pod level request for {name} {ALL} requests"));
     }
-    if let Some(name) = exceeded(limits, &own_limits, &is_huge_pages) {
-        return Some(format!("pod level limit for {name} {ALL} limits"));
-    }
-    items(spec, &["containers"]).iter().find_map(|container| {
-        let (user, declared) = (container.str_at(&["name"])?, container.at(&["resources", "limits"])?);
-        let mut limits = by_container.remove(user).unwrap_or_default();
-        add(&mut limits, &amounts_in(Some(declared)));
-        let name = exceeded(limits, &own_limits, &|name| !is_huge_pages(name) && declared.get(name).is_some())?;
-        Some(format!(
-            "pod level limit for {name} is insufficient to cover the limit and DRA overhead for container {user}"
-        ))
-    })
+    let name = exceeded(limits, spec.at(&["resources", "limits"]), &is_huge_pages)?;
+    Some(format!("pod level limit for {name} {ALL} limits"))
+}
+
+/// Returns why a pod's own limits do not cover those of a container with what its claims add, if so.
+fn container_shortfall(spec: &Value, container: &Value, mut limits: Amounts) -> Option<String> {
+    let declared = container.at(&["resources", "limits"])?;
+    add(&mut limits, &amounts_in(Some(declared)));
+    let counts = |name: &str| !is_huge_pages(name) && declared.get(name).is_some();
+    let name = exceeded(limits, spec.at(&["resources", "limits"]), &counts)?;
+    let user = container.str_at(&["name"])?;
+    Some(format!("pod level limit for {name} is insufficient to cover the limit and DRA overhead for container {user}"))
+}
+
+/// Returns the first resource that counts, and of which more is needed than the list `own` has.
+fn exceeded(needed: Amounts, own: Option<&Value>, counts: &dyn Fn(&str) -> bool) -> Option<Str> {
+    let bound = |name: &str| Quantity::from_value(own?.get(name)?).ok();
+    let mut counted = needed.into_iter().filter(|(name, _)| counts(name));
+    counted.find(|(name, amount)| bound(name.as_str()).is_some_and(|most| *amount > most)).map(|(name, _)| name)
 }
