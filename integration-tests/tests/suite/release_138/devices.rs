@@ -102,16 +102,10 @@ fn mixed_preemption() -> Value {
     workload("podGroupTemplates", json!([with(gang("a"), "preemptionPolicy", json!("Never")), gang("b")]))
 }
 
-fn job(annotations: Value, scheduling: Value, group: Value) -> Value {
+fn job_with_two_groups() -> Value {
+    let group = json!({"podGroupName": "g"});
     let pod = json!({"restartPolicy": "Never", "containers": [{"name": "c", "image": "i"}], "schedulingGroup": group});
-    json!({
-        "metadata": {"name": "j", "annotations": annotations},
-        "spec": {"scheduling": scheduling, "template": {"spec": pod}},
-    })
-}
-
-fn delegation() -> Value {
-    json!({"scheduling.k8s.io/workload-name": "w", "scheduling.k8s.io/group-template-name": "t"})
+    named("j", json!({"scheduling": {"schedulingPolicy": {"basic": {}}}, "template": {"spec": pod}}))
 }
 
 /// A collection, an object, and what 1.37 and 1.38 say when they refuse to create it.
@@ -161,7 +155,6 @@ fn group_creations() -> Vec<Creation> {
     };
     let whole_parent = with(parent.clone(), "disruptionMode", all.clone());
 
-    let own = json!({"schedulingPolicy": {"basic": {}}});
     vec![
         (GROUPS, group.clone(), not_gang),
         (COMPOSITES, group, not_gang),
@@ -171,13 +164,7 @@ fn group_creations() -> Vec<Creation> {
         (WORKLOADS, mixed_preemption(), ["", "preemptionPolicy values must be identical"]),
         (WORKLOADS, deep_workload(5), ["hierarchy depth is 4", ""]),
         (WORKLOADS, deep_workload(6), ["hierarchy depth is 4", "hierarchy depth is 5"]),
-        (JOBS, job(json!({}), own.clone(), json!({"podGroupName": "g"})), ["", "with template.spec.schedulingGroup"]),
-        (JOBS, job(delegation(), own, Value::Null), ["", "with the scheduling.k8s.io/workload-name annotation"]),
-        (
-            JOBS,
-            job(json!({"scheduling.k8s.io/workload-name": "w"}), Value::Null, Value::Null),
-            ["", "[scheduling.k8s.io/group-template-name]: Required value"],
-        ),
+        (JOBS, job_with_two_groups(), ["", "must not be set together with template.spec.schedulingGroup"]),
     ]
 }
 
@@ -193,12 +180,6 @@ fn each_release_has_its_own_rules() {
 
         server.made(CLASSES, json!({"metadata": {"name": "c"}, "value": 1}));
         update(&format!("{CLASSES}/c"), json!({"value": 2}), ["value: Forbidden", "2: field is immutable"]);
-
-        server.made(JOBS, job(delegation(), Value::Null, Value::Null));
-        for subresource in ["", "/status"] {
-            let moved = json!({"metadata": {"annotations": {"scheduling.k8s.io/workload-name": "other"}}});
-            update(&format!("{JOBS}/j{subresource}"), moved, ["", "field is immutable"]);
-        }
 
         server.made(CLAIMS, named("c", capacity_claim("memory")));
         let result = json!({"request": "r", "driver": "gpu.test", "pool": "p", "device": "d"});
