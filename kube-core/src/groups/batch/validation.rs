@@ -140,7 +140,7 @@ fn job_spec_but_selector(spec: &Field<'_>, old: Option<&Field<'_>>, errors: &mut
     }
     success_policy(spec, errors);
     replacement_policy(spec, errors);
-    super::scheduling::check(spec, errors);
+    super::scheduling::check(spec, old, errors);
     template(&spec.at("template"), old.map(|old| old.at("template")).as_ref(), errors);
     restart_policy(spec, errors);
 }
