@@ -115,6 +115,7 @@ fn validate(cx: &WriteContext<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mu
         pod_level(&spec, &old_spec, errors);
     }
     claims(&spec, items(old.value(), &["status", "nodeAllocatableResourceClaimStatuses"]), errors);
+    claimed::extra::validate_resize(&spec, old.value(), errors);
     let found = errors.len();
     same_containers(&spec, &old_spec, errors);
     if errors.len() > found {

@@ -107,7 +107,12 @@ fn status_update(cx: &WriteContext<'_>, new: &mut Value, old: &Value) {
     keep_observed_generations(new, old);
     if cx.features.enabled(Change::PreservedClaimStatuses) {
         // Older clients drop these. An empty list still clears one.
-        for member in ["resourceClaimStatuses", "extendedResourceClaimStatus", "nodeAllocatableResourceClaimStatuses"] {
+        for member in [
+            "resourceClaimStatuses",
+            "extendedResourceClaimStatus",
+            "nodeAllocatableResourceClaimStatuses",
+            super::claimed::extra::MEMBER,
+        ] {
             if old.at(&["status", member]).is_some() && new.at(&["status", member]).is_none_or(Value::is_null) {
                 restore(new, old, &["status", member]);
             }

@@ -51,6 +51,7 @@ pub(super) fn status(new: &Field<'_>, old: &Value, scope: &Scope<'_>, errors: &m
     }
     claim_statuses(&status.at("resourceClaimStatuses"), scope, errors);
     extended_claim(&status.at("extendedResourceClaimStatus"), scope, errors);
+    pods::claimed::extra::validate(&status, scope.spec, errors);
     node_allocatable_claims(&status, scope, errors);
     volumes(&status.at("volumeHealth"), scope, errors);
     addresses(&status.at("podIPs"), items(old_status, &["podIPs"]), "PodIP", errors);
