@@ -25,7 +25,14 @@ pub(crate) const CLAIMED: [(&str, &[&str]); 2] =
 
 /// Returns the group's rows.
 pub(crate) fn resources() -> Vec<Resource> {
-    let stored = [classes, claims, templates, slices].map(|row| row(V1).since(34));
+    let stored = |row: fn(GroupVersion) -> Row| row(V1).since(34);
+    let stable = [
+        stored(classes),
+        taint_rules(V1).strategy(rules::V1_TAINT_RULES).renamed_from(V1ALPHA3).since(37),
+        stored(claims),
+        stored(templates),
+        stored(slices),
+    ];
     let renamed = |row: fn(GroupVersion) -> Row| row(V1BETA2).renamed_from(V1).deprecated_since(36, None);
     let beta2 = [
         renamed(classes),
@@ -37,7 +44,6 @@ pub(crate) fn resources() -> Vec<Resource> {
     let beta1 = [classes(V1BETA1), claims(V1BETA1), templates(V1BETA1), slices(V1BETA1)]
         .map(|row| row.stored_as(V1, conversion::V1Beta1).deprecated_since(35, None));
     let others = [
-        taint_rules(V1).renamed_from(V1ALPHA3).since(37),
         taint_rules(V1ALPHA3).deprecated_since(36, None),
         V1ALPHA3
             .cluster("resourcepoolstatusrequests", "ResourcePoolStatusRequest", "iy583CtMwdY=")
@@ -46,7 +52,7 @@ pub(crate) fn resources() -> Vec<Resource> {
             .status()
             .since(36),
     ];
-    stored.into_iter().chain(beta2).chain(beta1).chain(others).map(Row::build).collect()
+    stable.into_iter().chain(beta2).chain(beta1).chain(others).map(Row::build).collect()
 }
 
 fn classes(version: GroupVersion) -> Row {
