@@ -32,7 +32,7 @@ use super::{
 use crate::{
     admission::Operation,
     decode::deletion::{DELETION_TIME, MalformedDeletion, zero_time_error},
-    resource::{MetadataRevalidation, WriteContext},
+    resource::{MetadataRevalidation, Resource, WriteContext},
     store::{field_manager, timestamp_comparison::keep_times_timed},
 };
 
@@ -225,7 +225,7 @@ impl Registry {
         }
         metadata::note_repeated_owners(&mut new, metadata::AFTER_ADMISSION, write.warnings);
         change.admitted(&mut new, &old_versioned)?;
-        self.check_version(name, &mut new, current).map_err(|error| write.audit.client_error(error))?;
+        self.check_version(write.row, name, &mut new, current).map_err(|error| write.audit.client_error(error))?;
         self.keep_in_place(write, &mut new)?;
         let mut new = self.in_version_of_rules(write.row, new, mutated.as_ref()).await?;
         let old = if self.row.built_in { &current.value } else { &old_versioned };
@@ -355,10 +355,13 @@ impl Registry {
     }
 
     /// Checks the new state's resourceVersion, and fills it in for an unconditional update.
-    fn check_version(&self, name: &str, new: &mut Value, current: &Current) -> Result<(), Status> {
+    fn check_version(&self, served: &Resource, name: &str, new: &mut Value, current: &Current) -> Result<(), Status> {
+        // The request's version can be stricter than the stored one.
+        let is_optional = self.row.strategy.traits().allows_unconditional_update
+            && served.strategy.traits().allows_unconditional_update;
         match metadata::asked_version(new).map_err(Status::unknown_error)? {
             // An external object need not have a version.
-            0 if !self.row.strategy.traits().allows_unconditional_update && current.revision > 0 => {
+            0 if !is_optional && current.revision > 0 => {
                 let error = FieldError::invalid("metadata.resourceVersion", 0, "must be specified for an update");
                 let resource = GroupKind::new(self.row.group.clone(), self.row.plural.clone());
                 Err(Status::invalid(&resource, name, vec![error]))
