@@ -1,11 +1,11 @@
 //! Validates how a Job's pods are scheduled as a group. The rules for single fields are declared.
 
-use apimachinery::Value;
+use apimachinery::{Value, compatibility::Change, fields::has, meta::BadValue};
 
 use crate::validation::{Errors, Field};
 
 /// Validates a job spec's `scheduling`.
-pub(super) fn check(spec: &Field<'_>, errors: &mut Errors) {
+pub(super) fn check(spec: &Field<'_>, old: Option<&Field<'_>>, errors: &mut Errors) {
     let scheduling = spec.at("scheduling");
     if !scheduling.is_set() {
         return;
@@ -14,6 +14,14 @@ pub(super) fn check(spec: &Field<'_>, errors: &mut Errors) {
     let (gang, parallelism) = (policy.at("gang"), spec.at("parallelism").int().unwrap_or(1));
     let detail = format!("must not be greater than parallelism ({parallelism})");
     gang.at("minCount").at_most_if_set(parallelism, &detail, errors);
+
+    let has_both = |spec: &Field<'_>| {
+        spec.at("scheduling").is_set() && has(spec.value(), &["template", "spec", "schedulingGroup"])
+    };
+    if errors.enabled(Change::JobSchedulingExcludesGroup) && has_both(spec) && !old.is_some_and(has_both) {
+        scheduling.invalid_as(BadValue::Omitted, "must not be set together with template.spec.schedulingGroup", errors);
+    }
+
     if mode.at("all").is_set() && !gang.is_set() {
         mode.invalid_as("", "the disruptionMode `all` is not supported with the Basic scheduling policy", errors);
     }

@@ -110,7 +110,12 @@ fn status_update(cx: &WriteContext<'_>, new: &mut Value, old: &Value) {
     volume_statuses::drop_disabled(cx.features, new, old);
     if cx.features.enabled(Change::PreservedClaimStatuses) {
         // Older clients drop these. An empty list still clears one.
-        for member in ["resourceClaimStatuses", "extendedResourceClaimStatus", "nodeAllocatableResourceClaimStatuses"] {
+        for member in [
+            "resourceClaimStatuses",
+            "extendedResourceClaimStatus",
+            "nodeAllocatableResourceClaimStatuses",
+            super::claimed::extra::MEMBER,
+        ] {
             if old.at(&["status", member]).is_some() && new.at(&["status", member]).is_none_or(Value::is_null) {
                 restore(new, old, &["status", member]);
             }
