@@ -4,12 +4,14 @@ use std::{collections::HashSet, sync::Arc};
 
 use apimachinery::{
     Value,
-    codec::{Media, cbor, json, protobuf, yaml},
+    codec::{Media, cbor, json, protobuf, scan, yaml},
+    compatibility::Change,
     meta::status::{Details, Status},
     request::Verb,
 };
 use bytes::Bytes;
 use http::{HeaderValue, Response as HttpResponse, StatusCode, header};
+use registry::features::Features;
 
 pub use crate::negotiate::{Accepted, Form, Offer};
 use crate::{
@@ -46,6 +48,17 @@ pub fn text(code: StatusCode, body: impl Into<Bytes>) -> Response {
 /// Returns the 404 response for a path that no server in the chain handles.
 pub fn page_not_found() -> Response {
     text(StatusCode::NOT_FOUND, "404 page not found\n")
+}
+
+/// Adds the resourceVersion of a written or removed object's JSON to the Status that reports the success, in the releases
+/// that do. A client can then wait for its own cache to reach that version.
+#[doc(hidden)]
+pub fn report_version(status: &mut Value, object: &[u8], features: &Features) {
+    if features.enabled(Change::VersionsInOutcomes)
+        && let Some(version) = scan::text(object, &["metadata", "resourceVersion"])
+    {
+        status.set(&["metadata", "resourceVersion"], &*version);
+    }
 }
 
 /// Builds a response from encoded bytes.

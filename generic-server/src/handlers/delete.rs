@@ -5,7 +5,7 @@ use http::StatusCode;
 use registry::{Deleted, Write, options::WriteOptions};
 
 use super::{Target, delete_options::read_options, permission, transform::View};
-use crate::response::{Response, document};
+use crate::response::{Response, document, report_version};
 
 /// Serves the request.
 pub(super) async fn serve(target: &mut Target, warnings: &mut Vec<String>) -> Result<Response, Status> {
@@ -59,10 +59,11 @@ pub(super) async fn serve(target: &mut Target, warnings: &mut Vec<String>) -> Re
             if !info.group.is_empty() {
                 details.set(&["group"], &info.group);
             }
-            let status = object! {
+            let mut status = object! {
                 "kind" => "Status", "apiVersion" => "v1", "metadata" => Value::object(),
                 "status" => "Success", "details" => details,
             };
+            report_version(&mut status, &bytes, &target.registry.settings().features);
             document(StatusCode::OK, &status, view.accepted().whole())
         }
     };

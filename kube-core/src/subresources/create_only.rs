@@ -105,9 +105,11 @@ impl CreateOnlyRequest {
     }
 }
 
-/// Returns a bare success Status.
-pub(crate) fn done() -> Value {
-    Status { code: StatusCode::CREATED.as_u16(), ..Status::success(None) }.to_value()
+/// Returns the Status of a request that has left its object in `parent` with this JSON.
+pub(crate) fn done(parent: &Registry, object: &[u8]) -> Value {
+    let mut status = Status { code: StatusCode::CREATED.as_u16(), ..Status::success(None) }.to_value();
+    response::report_version(&mut status, object, &parent.settings().features);
+    status
 }
 
 /// Aggregates validation errors into a 500, for kinds whose errors upstream does not report individually.

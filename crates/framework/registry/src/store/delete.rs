@@ -26,12 +26,23 @@ use crate::{
 /// The outcome of a delete.
 #[derive(Clone, Debug)]
 pub enum Deleted {
-    /// The object was removed. Holds its last state, in the storage version, with the revision of the removal.
+    /// The object was removed. Holds its last state, in the storage version, with the revision of the removal if that
+    /// is known.
     Gone(Bytes),
     /// The object remains until its finalizers or grace period finish. Holds its current state.
     Marked(Bytes),
     /// The object was unreadable and has been removed.
     Unread,
+}
+
+impl Deleted {
+    /// Returns the object's JSON, which is empty if it was unreadable.
+    pub fn json(&self) -> &[u8] {
+        match self {
+            Deleted::Gone(bytes) | Deleted::Marked(bytes) => bytes,
+            Deleted::Unread => &[],
+        }
+    }
 }
 
 const ORPHAN: &str = "orphan";
@@ -335,7 +346,11 @@ impl Registry {
                 self.release(object).await;
             }
             // Once the object is marked, the component responsible for it may remove it first.
-            Attempt::Conflict(None) if !is_marked => {}
+            Attempt::Conflict(None) if !is_marked => {
+                if self.settings.features.enabled(Change::VersionsInOutcomes) {
+                    return Ok(Attempt::Done(Deleted::Gone(self.state_without_version(object))));
+                }
+            }
             Attempt::Conflict(found) => return Ok(Attempt::Conflict(found)),
             Attempt::Failed(why, status) => return Ok(Attempt::Failed(why, status)),
         }
@@ -352,6 +367,13 @@ impl Registry {
     /// Encodes an object as it is, or would be, at a revision.
     fn state_after(&self, object: &Value, revision: u64) -> Result<Bytes, Status> {
         self.form.with_revision(&self.form.encode(object), revision).map_err(|e| Status::internal_error(e.0))
+    }
+
+    /// Encodes the last state of an object that another request has removed first, at a revision that is not known.
+    pub(super) fn state_without_version(&self, object: &Value) -> Bytes {
+        let mut object = object.clone();
+        object.remove_at(&["metadata", "resourceVersion"]);
+        self.form.encode_unstored(&object)
     }
 
     /// Adds and removes the finalizers that pass the propagation policy to the garbage collector.

@@ -3,7 +3,7 @@
 use std::pin::pin;
 
 use apimachinery::{
-    Value,
+    Value, compatibility,
     fields::items,
     meta::{Meta, field_error::FieldError, gvk::GroupKind, status::Status, validation},
     patch::apply::Compared,
@@ -300,11 +300,17 @@ impl Registry {
         let (stored, new) = self.to_be_stored(write.row, to_store).await?;
         traces::event("Encode succeeded", |a| a.int("len", stored.len()));
         if metadata::is_deleting(&current.value) && !metadata::has_finalizers(&new) && self.finishes_deletion(&new) {
-            let written = match unconverted.zip(VersionForm::of(write.row, self.lister())) {
-                Some((object, version)) => Written { bytes: version.encode(&object), created: false },
-                None => self.unwritten(&stored, current)?,
-            };
-            return self.finish(write, subject, written, current).await;
+            let finished = self.finish(write, subject, current).await?;
+            return finished.try_map(|revision| {
+                let bytes = match (unconverted.zip(VersionForm::of(write.row, self.lister())), revision) {
+                    (Some((object, version)), _) => version.encode(&with_version(object, revision)),
+                    (None, Some(revision)) => {
+                        self.form.with_revision(&stored, revision).map_err(|error| Status::internal_error(error.0))?
+                    }
+                    (None, None) => self.state_without_version(&new),
+                };
+                Ok(Written { bytes, created: false })
+            });
         }
         let is_release = releases(&new, &stored, current);
         let addition = Addition::Change { current, stored: &stored, is_release };
@@ -518,31 +524,47 @@ impl Registry {
             && (self.row.strategy.traits().may_finish_deletion)(object)
     }
 
-    /// Deletes a terminating object whose last finalizer the update removed.
+    /// Deletes a terminating object whose last finalizer the update removed. Returns the revision to report, if any.
     async fn finish(
         &self,
         write: &Write<'_>,
         subject: Subject<'_>,
-        written: Written,
         current: &Current,
-    ) -> Result<Attempt<Written>, Status> {
+    ) -> Result<Attempt<Option<u64>>, Status> {
         if write.options.dry_run {
-            return Ok(Attempt::Done(written));
+            return Ok(Attempt::Done(Some(current.revision)));
         }
-        match write.audit.timed(Layer::Storage, self.backend.delete(self, subject, current.revision)).await? {
-            Attempt::Done(_) => self.release(&current.value).await,
+
+        let deletion = self.backend.delete(self, subject, current.revision);
+        let removed_at = match write.audit.timed(Layer::Storage, deletion).await? {
+            Attempt::Done(revision) => {
+                self.release(&current.value).await;
+                Some(revision)
+            }
             // A concurrent update removed the last finalizer first.
-            Attempt::Conflict(None) if current.is_latest => {}
+            Attempt::Conflict(None) if current.is_latest => None,
             Attempt::Conflict(found) => return Ok(Attempt::Conflict(found)),
             Attempt::Failed(why, status) => return Ok(Attempt::Failed(why, status)),
-        }
-        Ok(Attempt::Done(written))
+        };
+        let reports_removal = self.settings.features.enabled(compatibility::Change::VersionsInOutcomes);
+        Ok(Attempt::Done(if reports_removal { removed_at } else { Some(current.revision) }))
     }
 
     /// Returns whether a write is a no-op for readers, and so keeps the resourceVersion.
     fn same_as_stored(&self, new: &Value, current: &Current, stored: &Bytes) -> bool {
         metadata::unchanged(new, &current.value) || self.form.is_served_as(stored, &current.bytes, current.revision)
     }
+}
+
+/// Sets an object's resourceVersion, or removes it.
+fn with_version(mut object: Value, revision: Option<u64>) -> Value {
+    match revision {
+        Some(revision) => object.set(&["metadata", "resourceVersion"], revision.to_string()),
+        None => {
+            object.remove_at(&["metadata", "resourceVersion"]);
+        }
+    }
+    object
 }
 
 /// Returns whether an update adds little, and removes a finalizer of an object that is being deleted, or changes only

@@ -19,7 +19,7 @@ use apimachinery::{
 use async_trait::async_trait;
 use generic_server::{endpoint::Endpoint, request::Request, response::Response};
 use registry::{
-    Preconditions, Registry,
+    Preconditions, Registry, Written,
     features::{FeatureGate, Features},
     resource::Resource,
 };
@@ -43,12 +43,12 @@ impl Endpoint for Binding {
     async fn serve(&self, request: Request) -> Result<Response, Status> {
         let mut posted = CreateOnlyRequest::read(request, &self.row, GvkRef::new("", "v1", "Binding")).await?;
         let bound = self.bind(&mut posted).await;
-        Ok(posted.answer(bound.map(|()| done())))
+        Ok(posted.answer(bound.map(|written| done(&self.pods, &written.bytes))))
     }
 }
 
 impl Binding {
-    async fn bind(&self, posted: &mut CreateOnlyRequest) -> Result<(), Status> {
+    async fn bind(&self, posted: &mut CreateOnlyRequest) -> Result<Written, Status> {
         let below_pod = !posted.request.info.subresource.is_empty();
         let asked =
             Str::from(if below_pod { posted.request.info.name.as_str() } else { Meta::of(&posted.document).name() });
@@ -80,7 +80,7 @@ impl Binding {
             validate_bound(&Field::root(pod), &old, &mut errors);
             plainly(&errors.into_vec())
         };
-        self.pods.rewrite(place, &wanted, posted.options.dry_run, change).await.map(|_| ())
+        self.pods.rewrite(place, &wanted, posted.options.dry_run, change).await
     }
 }
 

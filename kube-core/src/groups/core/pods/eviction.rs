@@ -14,7 +14,7 @@ use apimachinery::{
 };
 use async_trait::async_trait;
 use generic_server::{audit::Recorder, endpoint::Endpoint, request::Request, response::Response};
-use registry::{Preconditions, Registry, RegistrySettings, features::Features, options::DeleteOptions};
+use registry::{Deleted, Preconditions, Registry, RegistrySettings, features::Features, options::DeleteOptions};
 use storage::growth::Purpose;
 use supervisor::WeakMap;
 use tokio::sync::Mutex;
@@ -46,12 +46,12 @@ impl Endpoint for Eviction {
             CreateOnlyRequest::read(request, &self.pods.row, GvkRef::new("policy", "v1", "Eviction")).await?;
         // The marks on the pod and its budget are a part of its deletion, which a full store must take.
         let evicted = Purpose::Deletion.of(self.evict_posted(&mut posted)).await;
-        Ok(posted.answer(evicted.map(|()| done())))
+        Ok(posted.answer(evicted.map(|deleted| done(&self.pods, deleted.json()))))
     }
 }
 
 impl Eviction {
-    async fn evict_posted(&self, posted: &mut CreateOnlyRequest) -> Result<(), Status> {
+    async fn evict_posted(&self, posted: &mut CreateOnlyRequest) -> Result<Deleted, Status> {
         let name = posted.request.info.name.clone();
         posted.wipe();
         posted.track()?;
@@ -76,12 +76,12 @@ impl Eviction {
                 return Err(self.evict(namespace, &name, &trial, &posted.request.audit).await.err().unwrap_or(invalid));
             }
         };
-        let pod = self.evict(namespace, &name, &options, &posted.request.audit).await?;
+        let (pod, deleted) = self.evict(namespace, &name, &options, &posted.request.audit).await?;
         if !options.dry_run {
             // The condition was a status update.
             posted.warnings.extend(warnings::status_addresses(&pod));
         }
-        Ok(())
+        Ok(deleted)
     }
 }
 
@@ -126,24 +126,24 @@ fn delete_options(posted: &CreateOnlyRequest, settings: &RegistrySettings) -> Re
 
 /// The result of an attempt, which is retried if an object has changed.
 enum Attempt {
-    Done(Value),
+    Done(Value, Deleted),
     Again(Status),
 }
 
 impl Eviction {
-    /// Evicts a pod, and returns it as it was.
+    /// Evicts a pod, and returns it as it was, with the outcome of its deletion.
     async fn evict(
         &self,
         namespace: &str,
         name: &str,
         options: &DeleteOptions,
         audit: &Recorder,
-    ) -> Result<Value, Status> {
+    ) -> Result<(Value, Deleted), Status> {
         let pinned = options.resource_version.is_some();
         let mut last = None;
         for _ in 0..MAX_ATTEMPTS {
             match self.evict_once(namespace, name, options, audit).await? {
-                Attempt::Done(pod) => return Ok(pod),
+                Attempt::Done(pod, deleted) => return Ok((pod, deleted)),
                 Attempt::Again(status) if pinned => return Err(status),
                 Attempt::Again(status) => last = Some(status),
             }
@@ -164,7 +164,7 @@ impl Eviction {
             // A pending pod that starts in the meantime becomes subject to its budget.
             let options = if is_over(&pod) { options.clone() } else { pinned_to(&pod, options) };
             return match self.remove(namespace, name, &options).await {
-                Ok(_) => Ok(Attempt::Done(pod)),
+                Ok(deleted) => Ok(Attempt::Done(pod, deleted)),
                 Err(status) if status.is_conflict() && options.uid.is_none() => Ok(Attempt::Again(status)),
                 Err(status) => Err(status),
             };
@@ -180,26 +180,26 @@ impl Eviction {
             }
         };
         let Some(budget) = budget else {
-            self.remove(namespace, name, options).await?;
-            return Ok(Attempt::Done(pod));
+            let deleted = self.remove(namespace, name, options).await?;
+            return Ok(Attempt::Done(pod, deleted));
         };
         let budget_name = Str::from(Meta::of(budget).name());
         if is_ready(&pod) || !spares_unready(budget) {
             self.disrupt(namespace, budget, name, options.dry_run).await?;
-            self.remove(namespace, name, options).await?;
-            return Ok(Attempt::Done(pod));
+            let deleted = self.remove(namespace, name, options).await?;
+            return Ok(Attempt::Done(pod, deleted));
         }
         // The pod does not count as healthy, unless it becomes ready meanwhile.
         match self.remove(namespace, name, &pinned_to(&pod, options)).await {
             Err(status) if status.is_conflict() && options.resource_version.is_none() => {
                 Err(still_processed(&budget_name))
             }
-            done => done.map(|_| Attempt::Done(pod)),
+            done => done.map(|deleted| Attempt::Done(pod, deleted)),
         }
     }
 
     /// Deletes an evictable pod after recording the reason in its status.
-    async fn remove(&self, namespace: &str, name: &str, options: &DeleteOptions) -> Result<(), Status> {
+    async fn remove(&self, namespace: &str, name: &str, options: &DeleteOptions) -> Result<Deleted, Status> {
         let mut options = options.clone();
         if !options.dry_run {
             let mut checks = options.clone();
@@ -220,7 +220,7 @@ impl Eviction {
                 options.resource_version = scan::text(&marked.bytes, &["metadata", "resourceVersion"]).map(Str::from);
             }
         }
-        self.pods.delete_admitted(namespace, name, &options).await.map(|_| ())
+        self.pods.delete_admitted(namespace, name, &options).await
     }
 
     /// Returns the budgets that match a pod. A missing or invalid selector matches nothing.
