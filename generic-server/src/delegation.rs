@@ -21,7 +21,7 @@ use crate::{
     metrics::{Handler, Metrics},
     request::Request,
     resource::ApiGroup,
-    response::{self, Response, page_not_found},
+    response::{self, Response, unknown_path},
     table::{Lookup, ResourceTable, TableEntry, confirm_in},
     tasks::Task,
 };
@@ -176,7 +176,7 @@ impl GenericServer {
             Some(Claim::Resource(entry)) => serve_row(request, entry).await,
             Some(Claim::Endpoint(endpoint) | Claim::Wildcard(endpoint)) => endpoint.serve(request).await,
             Some(Claim::NoSuchResource) => Err(Status::path_not_found()),
-            None => Ok(page_not_found()),
+            None => Ok(unknown_path(&request)),
         }
     }
 

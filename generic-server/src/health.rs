@@ -17,7 +17,7 @@ use storage::encrypt::KmsError;
 use crate::{
     endpoint::Endpoint,
     request::Request,
-    response::{Response, page_not_found, text},
+    response::{Response, text, unknown_path},
     tasks::{State, TaskStatus, Tasks},
     transport::Lifecycle,
 };
@@ -262,9 +262,9 @@ impl Health {
         text(StatusCode::OK, "ok")
     }
 
-    async fn one(&self, name: &str) -> Response {
+    async fn one(&self, request: &Request, name: &str) -> Response {
         match self.run(|known| known == name).await.into_iter().find(|(known, _)| known == name) {
-            None => page_not_found(),
+            None => unknown_path(request),
             Some((_, Ok(()))) => text(StatusCode::OK, "ok"),
             Some((_, Err(why))) => text(StatusCode::INTERNAL_SERVER_ERROR, format!("internal server error: {why}\n")),
         }
@@ -286,8 +286,8 @@ impl Endpoint for Health {
         let name = request.info.path.strip_prefix('/').and_then(|p| p.strip_prefix(self.path));
         Ok(match name {
             Some("") => self.all(&request).await,
-            Some(rest) => self.one(rest.strip_prefix('/').unwrap_or("")).await,
-            None => page_not_found(),
+            Some(rest) => self.one(&request, rest.strip_prefix('/').unwrap_or("")).await,
+            None => unknown_path(&request),
         })
     }
 

@@ -6,7 +6,7 @@ use apimachinery::{
     Value,
     codec::{Media, cbor, json, protobuf, scan, yaml},
     compatibility::Change,
-    meta::status::{Details, Status},
+    meta::status::{Details, Quotes, Status, reason},
     request::Verb,
 };
 use bytes::Bytes;
@@ -45,9 +45,17 @@ pub fn text(code: StatusCode, body: impl Into<Bytes>) -> Response {
     response
 }
 
-/// Returns the 404 response for a path that no server in the chain handles.
+/// Returns the 404 response in plain text, as Go's `http.NotFound` sends it.
 pub fn page_not_found() -> Response {
     text(StatusCode::NOT_FOUND, "404 page not found\n")
+}
+
+/// Returns the 404 response for a path that no server in the chain handles.
+pub(crate) fn unknown_path(request: &Request) -> Response {
+    if !Change::StatusForUnknownPaths.applies() {
+        return page_not_found();
+    }
+    error(&Status::new(404, reason::NOT_FOUND, "404 page not found").quoting(Quotes::Names), wanted(request))
 }
 
 /// Adds the resourceVersion of a written or removed object's JSON to the Status that reports the success, in the releases

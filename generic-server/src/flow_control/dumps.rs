@@ -10,7 +10,7 @@ use super::FlowControl;
 use crate::{
     endpoint::Endpoint,
     request::Request,
-    response::{self, Response, page_not_found},
+    response::{self, Response, unknown_path},
 };
 
 /// The endpoint that serves the three dumps.
@@ -25,7 +25,7 @@ impl Endpoint for Dumps {
             Some("dump_priority_levels") => levels.dump_levels(),
             Some("dump_queues") => levels.dump_queues(),
             Some("dump_requests") => levels.dump_requests(details, time),
-            _ => return Ok(page_not_found()),
+            _ => return Ok(unknown_path(&request)),
         };
         Ok(response::bytes(StatusCode::OK, "text/plain; charset=utf-8", text.into_bytes().into()))
     }

@@ -11,17 +11,17 @@ use registry::resource::SubresourceKind;
 use super::patch::PatchType;
 use crate::{
     request::Request,
-    response::{Response, page_not_found},
+    response::{Response, unknown_path},
     table::TableEntry,
 };
 
-/// Rejects unserved requests: with a plain 404 if there is no such route, otherwise with a Status.
+/// Rejects unserved requests: like an unknown path if there is no such route, otherwise with an error.
 pub(super) fn check_route(request: &Request, entry: &TableEntry) -> Result<Option<Response>, Status> {
     let (info, row) = (&request.info, &entry.row);
     let in_namespace = !info.namespace.is_empty();
     let anywhere = matches!(info.verb, Verb::List | Verb::Watch);
     if (in_namespace && !row.namespaced) || (row.namespaced && !in_namespace && !anywhere) {
-        return Ok(Some(page_not_found()));
+        return Ok(Some(unknown_path(request)));
     }
     let resource = GroupResource::new(row.group.clone(), row.plural.clone());
     // A proxy takes every method, with any body.

@@ -2,7 +2,10 @@
 
 use std::{pin::pin, slice, time::SystemTime};
 
-use apimachinery::meta::status::Status;
+use apimachinery::{
+    compatibility::Change,
+    meta::{gvk::GroupKind, status::Status},
+};
 use audit::Layer;
 use http::StatusCode;
 use storage::cache::ReadAt;
@@ -59,6 +62,12 @@ fn version(target: &Target) -> Result<ReadAt, Status> {
     Ok(match target.request.query.get("resourceVersion").unwrap_or("") {
         "" => ReadAt::Latest,
         "0" => ReadAt::Any,
+        text if target.registry.settings().features.enabled(Change::InvalidVersionInGet) => {
+            // Upstream names the resource where other such errors name the kind.
+            let resource = GroupKind::new(target.registry.row.group.clone(), target.registry.row.plural.clone());
+            let invalid = |error| Status::invalid(&resource, &target.request.info.name, vec![error]);
+            ReadAt::NotOlderThan(parse_revision(text).map_err(invalid)?)
+        }
         text => {
             // Upstream does not cache expiring kinds, and its store words the error differently.
             let revision = match target.entry.row.strategy.traits().expires {

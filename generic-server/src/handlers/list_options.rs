@@ -7,6 +7,7 @@ use std::{
 
 use apimachinery::{
     Str, Value,
+    compatibility::Change,
     meta::{
         field_error::FieldError,
         gvk::GroupKind,
@@ -241,8 +242,14 @@ impl ListOptions {
 fn shard(request: &Request, features: &Features) -> Result<Option<Shard>, Status> {
     let text = request.query.get("shardSelector").filter(|text| !text.is_empty());
     let Some(text) = text.filter(|_| features.enabled(FeatureGate::ShardedListAndWatch)) else { return Ok(None) };
-    let refused =
-        |why: String| request.audit.client_error(Status::unknown_error(format!("invalid shard selector: {why}")));
+    let refused = |why: String| {
+        let message = format!("invalid shard selector: {why}");
+        if features.enabled(Change::ShardSelectorBadRequest) {
+            Status::bad_request(message)
+        } else {
+            request.audit.client_error(Status::unknown_error(message))
+        }
+    };
     Shard::parse(text).map(Some).map_err(refused)
 }
 
