@@ -1,7 +1,8 @@
 //! The scale subresource: an object's desired replica count, in a format common to all kinds.
 
 use apimachinery::{
-    Str, Value,
+    Str, Value, compatibility,
+    fields::items,
     go_text::quote,
     meta::{
         Meta,
@@ -10,7 +11,7 @@ use apimachinery::{
         names,
         selector::LabelSelector,
         status::Status,
-        validation::{validate_kube_finalizers, validate_object_meta},
+        validation::{validate_kube_finalizers, validate_managed_fields, validate_object_meta},
     },
     object,
     request::Verb,
@@ -239,6 +240,18 @@ fn without_zero(mut scale: Value) -> Value {
     scale
 }
 
+/// Validates the metadata of a built-in object's Scale.
+fn validate_metadata(scale: &Value) -> Vec<FieldError> {
+    let at = Path::ROOT.field("metadata");
+    if compatibility::Change::ScaleMetadataIgnored.applies() {
+        return validate_managed_fields(items(scale, &["metadata", "managedFields"]), &at.field("managedFields"));
+    }
+
+    let mut errors = validate_object_meta(Meta::of(scale), true, names::name_is_dns_subdomain, &at);
+    errors.extend(validate_kube_finalizers(Meta::of(scale), &at));
+    errors
+}
+
 fn negative(replicas: i64) -> Option<FieldError> {
     (replicas < 0).then(|| FieldError::invalid("spec.replicas", replicas, "must be greater than or equal to 0"))
 }
@@ -284,9 +297,7 @@ impl Change for SetReplicas<'_> {
         let is_of_another = self.replaces() && !["", Meta::of(current).uid()].contains(&Meta::of(&scale).uid());
         if self.row.built_in && !is_of_another {
             scale.set(&["metadata", "namespace"], self.namespace);
-            let at = Path::ROOT.field("metadata");
-            let mut errors = validate_object_meta(Meta::of(&scale), true, names::name_is_dns_subdomain, &at);
-            errors.extend(validate_kube_finalizers(Meta::of(&scale), &at));
+            let mut errors = validate_metadata(&scale);
             if !errors.is_empty() {
                 errors.extend(negative(scale.at(&["spec", "replicas"]).and_then(Value::as_i64).unwrap_or(0)));
             }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use apimachinery::{Str, compatibility::Change};
 use arc_swap::ArcSwap;
 use async_trait::async_trait;
 use auth::{Attributes, Authorizer, Decision, Mode, SystemMasters, User, UserRules, Verdict};
@@ -63,6 +64,7 @@ impl Authorizers {
             }
             all.push(Arc::new(Counted {
                 authorizer,
+                name: one.name.as_str().into(),
                 decisions: self.metrics.decisions(one.of_type.name(), &one.name),
             }));
         }
@@ -86,17 +88,22 @@ impl Authorizers {
     }
 }
 
-/// An authorizer whose decisions are counted.
+/// An authorizer whose decisions are counted, and whose reasons for having no opinion carry its name.
 struct Counted {
     authorizer: Arc<dyn Authorizer>,
+    name: Str,
     decisions: Decisions,
 }
 
 #[async_trait]
 impl Authorizer for Counted {
     async fn authorize(&self, attributes: &Attributes<'_>) -> Decision {
-        let decision = self.authorizer.authorize(attributes).await;
+        let mut decision = self.authorizer.authorize(attributes).await;
         self.decisions.count(decision.verdict);
+        let has_reason_to_pass = decision.verdict == Verdict::NoOpinion && !decision.reason.is_empty();
+        if has_reason_to_pass && Change::NamedRefusalReasons.applies() {
+            decision.reason = format!("{}: {}", self.name, decision.reason).into();
+        }
         decision
     }
 

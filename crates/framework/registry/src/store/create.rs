@@ -88,12 +88,15 @@ impl Registry {
         self.check_size(&object)?;
         metadata::note_repeated_owners(&mut object, "", write.warnings);
         self.place(write, &mut object);
-        match change {
-            Some(_) => metadata::wipe_deletion(&mut object),
-            None => metadata::wipe_system_fields(&mut object),
+        if change.is_none() {
+            metadata::wipe_system_fields(&mut object);
         }
         if !change.is_some_and(Change::tracks_fields) {
             field_manager::track(write, self, None, &mut object).await;
+        }
+        // Upstream records the fields of a PUT before it knows that the object is new, so these stay in managedFields.
+        if change.is_some() {
+            metadata::wipe_deletion(&mut object);
         }
         let name = metadata::text(&object, "name").to_owned();
         let attributes =
