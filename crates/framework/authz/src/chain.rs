@@ -64,7 +64,7 @@ impl Authorizers {
             }
             all.push(Arc::new(Counted {
                 authorizer,
-                name: one.name.as_str().into(),
+                name: one.name.clone(),
                 decisions: self.metrics.decisions(one.of_type.name(), &one.name),
             }));
         }

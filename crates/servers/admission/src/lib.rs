@@ -48,6 +48,7 @@ pub use compile::{CompileError, Compiler, ExpectedType};
 use engine::Engine;
 pub use manifest::{
     ClientFault, ManifestError, ManifestFault, Manifests, ObjectFault, PluginConfig, SUFFIX as STATIC_SUFFIX,
+    StaticOrder,
 };
 pub use matching::REVIEWS;
 use policy::metrics::Metrics;

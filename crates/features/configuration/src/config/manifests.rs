@@ -2,8 +2,9 @@
 
 use std::{path::Path, sync::Arc};
 
-use admission::PluginConfig;
+use admission::{PluginConfig, StaticOrder};
 use apimachinery::{
+    compatibility::Change,
     config::{Untyped, root, text},
     meta::FieldError,
 };
@@ -22,6 +23,7 @@ struct Kind {
 const GATE: FeatureGate = FeatureGate::ManifestBasedAdmissionControlConfig;
 const POLICIES: &str = "pkg/admission/plugin/policy/config/config.go:32";
 const WEBHOOKS: &str = "pkg/admission/plugin/webhook/config/kubeconfig.go:34";
+const MOVED_WEBHOOKS: &str = "pkg/admission/plugin/webhook/config/kubeconfig.go:37";
 
 const KINDS: [Kind; 4] = [
     Kind {
@@ -62,21 +64,28 @@ pub(super) fn is_for(plugin: &str) -> bool {
 pub(super) fn read(plugin: &str, file: Untyped, features: &Features) -> Result<Option<PluginConfig>, String> {
     let Some(kind) = KINDS.iter().find(|kind| kind.plugin == plugin) else { return Ok(None) };
     let mut untyped = file.typed().map_err(|why| why.to_string())?;
+    let scheme = match kind.registry {
+        WEBHOOKS if features.enabled(Change::AdmissionSchemesMoved) => MOVED_WEBHOOKS,
+        scheme => scheme,
+    };
     // The type's earlier name, which Kubernetes 1.34 still reads.
     if untyped.api_version == "apiserver.config.k8s.io/v1alpha1" && untyped.kind == "WebhookAdmission" {
         untyped.api_version = "apiserver.config.k8s.io/v1".to_owned();
         untyped.kind = "WebhookAdmissionConfiguration".to_owned();
     }
     if untyped.api_version != "apiserver.config.k8s.io/v1" || KINDS.iter().all(|known| known.kind != untyped.kind) {
-        return Err(untyped.unregistered(kind.registry).to_string());
+        return Err(untyped.unregistered(scheme).to_string());
     }
     if untyped.kind != kind.kind {
         return match KINDS.iter().find(|known| known.kind == untyped.kind && known.registry == kind.registry) {
             Some(other) => Err(format!("unexpected type: *policyconfig.{}", other.go_type)),
-            None => Err(untyped.unregistered(kind.registry).to_string()),
+            None => Err(untyped.unregistered(scheme).to_string()),
         };
     }
     let fields = match kind.registry {
+        WEBHOOKS if features.enabled(Change::StaticWebhookOrder) => {
+            vec![text("kubeConfigFile"), text("staticManifestsDir"), text("staticOrder")]
+        }
         WEBHOOKS => vec![text("kubeConfigFile"), text("staticManifestsDir")],
         _ => vec![text("staticManifestsDir")],
     };
@@ -90,13 +99,38 @@ pub(super) fn read(plugin: &str, file: Untyped, features: &Features) -> Result<O
     if !directory.is_empty() {
         check(&directory, features).map_err(|error| error.to_string())?;
     }
+    let order = static_order(plugin, &named("staticOrder"), &directory, features).map_err(|error| error.to_string())?;
     Ok(Some(PluginConfig {
+        order,
         directory: (!directory.is_empty()).then(|| directory.into()),
         users: match users.is_empty() {
             true => None,
             false => Some(Arc::new(WebhookUsers::load(Path::new(&users)).map_err(|error| error.to_string())?)),
         },
     }))
+}
+
+/// Reads `staticOrder`, which places the webhooks of `directory`.
+fn static_order(plugin: &str, given: &str, directory: &str, features: &Features) -> Result<StaticOrder, FieldError> {
+    const FIELD: &str = "staticOrder";
+    if given.is_empty() {
+        return Ok(StaticOrder::default());
+    }
+    if !features.enabled(GATE) {
+        return Err(FieldError::forbidden(FIELD, format!("{FIELD} requires the {GATE} feature gate to be enabled")));
+    }
+
+    let Some(order) = StaticOrder::ALL.into_iter().find(|order| order.name() == given) else {
+        return Err(FieldError::not_supported(FIELD, given, StaticOrder::ALL.map(StaticOrder::name)));
+    };
+    if directory.is_empty() {
+        return Err(FieldError::invalid(FIELD, given, "may only be set when staticManifestsDir is set"));
+    }
+    // Validating webhooks are called all at once, so another order could not be kept.
+    if plugin == "ValidatingAdmissionWebhook" && order != StaticOrder::StaticFirst {
+        return Err(FieldError::invalid(FIELD, given, format!("only \"StaticFirst\" is supported by {plugin}")));
+    }
+    Ok(order)
 }
 
 fn check(directory: &str, features: &Features) -> Result<(), FieldError> {
@@ -153,6 +187,54 @@ mod tests {
             assert_eq!(directory(kind.plugin, &nothing, &off), Ok(None), "{}", kind.plugin);
         }
         assert_eq!(directory("PodSecurity", &object! {}, &off), Ok(None));
+    }
+
+    #[test]
+    fn static_order_is_validated() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let path = dir.path().to_str().expect("text");
+        let order = |plugin: &str, directory: &str, given: &str, features: &Features| {
+            let mut config = said("WebhookAdmissionConfiguration", directory);
+            config.set(&["staticOrder"], given);
+            let file = Untyped::parse(&json::encode(&config)).expect("an object");
+            match read(plugin, file, features) {
+                Ok(config) => config.expect("a webhook plugin").order.name().to_owned(),
+                Err(error) => error,
+            }
+        };
+
+        let mutating = "MutatingAdmissionWebhook";
+        let validating = "ValidatingAdmissionWebhook";
+        for (plugin, directory, given, expect) in [
+            (mutating, path, "", "StaticFirst"),
+            (mutating, path, "ByName", "ByName"),
+            (mutating, path, "StaticLast", "StaticLast"),
+            (validating, path, "StaticFirst", "StaticFirst"),
+            (
+                mutating,
+                path,
+                "last",
+                r#"staticOrder: Unsupported value: "last": supported values: "ByName", "StaticFirst", "StaticLast""#,
+            ),
+            (
+                mutating,
+                "",
+                "ByName",
+                r#"staticOrder: Invalid value: "ByName": may only be set when staticManifestsDir is set"#,
+            ),
+            (
+                validating,
+                path,
+                "ByName",
+                r#"staticOrder: Invalid value: "ByName": only "StaticFirst" is supported by ValidatingAdmissionWebhook"#,
+            ),
+        ] {
+            assert_eq!(order(plugin, directory, given, &Features::of_release(38)), expect);
+        }
+
+        let without_gate = Features::from_iter([Change::StaticWebhookOrder.name()]);
+        assert!(order(mutating, "", "ByName", &without_gate).starts_with("staticOrder: Forbidden: "));
+        assert!(order(mutating, path, "ByName", &Features::of_release(37)).contains("unknown field \"staticOrder\""));
     }
 
     #[test]

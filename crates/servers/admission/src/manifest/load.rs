@@ -10,6 +10,7 @@ use std::{
 use apimachinery::{
     Value,
     codec::{text, yaml, yaml::SeparatorError},
+    compatibility::{self, Change},
     config::{ConfigError, Untyped, field, list, root},
     meta::{GvkRef, Meta},
     schema::{Schema, builtin, builtin::Scheme},
@@ -17,7 +18,7 @@ use apimachinery::{
 use auth::{User, reload::Directory};
 use registry::{
     defaulted,
-    features::Features,
+    features::{FeatureGate, Features},
     findings_of_new,
     resource::{Resource, WriteContext},
 };
@@ -27,11 +28,23 @@ use super::{
     error::{ClientFault, ManifestFault, ObjectFault},
 };
 
+/// The source locations of upstream's schemes, before and after [`Change::AdmissionSchemesMoved`].
+const POLICY_SCHEMES: [&str; 2] = [
+    "pkg/admission/plugin/policy/manifest/loader/validating_loader.go:35",
+    "pkg/admission/plugin/policy/manifest/loader/validating_loader.go:37",
+];
+const WEBHOOK_SCHEMES: [&str; 2] = [
+    "pkg/admission/plugin/webhook/manifest/loader/loader.go:41",
+    "pkg/admission/plugin/webhook/manifest/loader/loader.go:43",
+];
+
 /// The kinds that a plugin reads.
 pub(super) struct Kinds {
     rows: Vec<Resource>,
     /// The source location of upstream's scheme, as shown in its errors.
     registry: &'static str,
+    /// The features with which objects are validated.
+    features: Features,
 }
 
 /// The objects that a directory holds, by name.
@@ -61,22 +74,20 @@ struct Read<'a> {
 
 impl Kinds {
     pub(super) fn of(plugin: &str, rows: &[Resource]) -> Self {
-        let (kinds, registry): (&[&str], _) = match plugin {
-            "ValidatingAdmissionPolicy" => (
-                &["ValidatingAdmissionPolicy", "ValidatingAdmissionPolicyBinding"],
-                "pkg/admission/plugin/policy/manifest/loader/validating_loader.go:35",
-            ),
-            "MutatingAdmissionPolicy" => (
-                &["MutatingAdmissionPolicy", "MutatingAdmissionPolicyBinding"],
-                "pkg/admission/plugin/policy/manifest/loader/validating_loader.go:35",
-            ),
-            "MutatingAdmissionWebhook" => {
-                (&["MutatingWebhookConfiguration"], "pkg/admission/plugin/webhook/manifest/loader/loader.go:41")
+        let (kinds, schemes): (&[&str], _) = match plugin {
+            "ValidatingAdmissionPolicy" => {
+                (&["ValidatingAdmissionPolicy", "ValidatingAdmissionPolicyBinding"], POLICY_SCHEMES)
             }
-            _ => (&["ValidatingWebhookConfiguration"], "pkg/admission/plugin/webhook/manifest/loader/loader.go:41"),
+            "MutatingAdmissionPolicy" => {
+                (&["MutatingAdmissionPolicy", "MutatingAdmissionPolicyBinding"], POLICY_SCHEMES)
+            }
+            "MutatingAdmissionWebhook" => (&["MutatingWebhookConfiguration"], WEBHOOK_SCHEMES),
+            _ => (&["ValidatingWebhookConfiguration"], WEBHOOK_SCHEMES),
         };
+        let [original, moved] = schemes;
+        let registry = if Change::AdmissionSchemesMoved.applies() { moved } else { original };
         let rows = rows.iter().filter(|row| kinds.contains(&row.kind.as_str())).cloned().collect();
-        Kinds { rows, registry }
+        Kinds { rows, registry, features: features_of_manifests() }
     }
 
     /// Loads the objects from the files.
@@ -167,8 +178,7 @@ impl Kinds {
             namespace: "",
             subresource: "",
             user: &user,
-            // The rule that reserves these names for manifests does not apply to manifests.
-            features: &Features::default(),
+            features: &self.features,
         };
         let errors = findings_of_new(row, &cx, &object);
         if errors.is_empty() {
@@ -189,6 +199,15 @@ impl Kinds {
             _ => Err(untyped.unregistered(self.registry).into()),
         }
     }
+}
+
+/// Returns the features of the server's release, which select its declared validation. They lack the gate of manifests
+/// itself, because it reserves the names of manifests, and so would refuse them all.
+fn features_of_manifests() -> Features {
+    let of_release = Features::of_release(compatibility::release());
+    let gates = FeatureGate::ALL.iter().filter(|gate| **gate != FeatureGate::ManifestBasedAdmissionControlConfig);
+    let names = gates.map(|gate| gate.name()).chain(Change::ALL.iter().map(|change| change.name()));
+    names.filter(|name| of_release.allows(Some(*name))).collect()
 }
 
 fn shape(untyped: &Untyped) -> Option<&'static Schema> {

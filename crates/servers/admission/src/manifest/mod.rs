@@ -1,12 +1,13 @@
 //! Policies and webhooks loaded from files on the server (feature gate ManifestBasedAdmissionControlConfig). They apply
-//! from the first request, run before those created through the API, cannot be changed through the API, and also cover
-//! writes to admission configuration.
+//! from the first request, run before those created through the API unless a [`StaticOrder`] says otherwise, cannot be
+//! changed through the API, and also cover writes to admission configuration.
 //!
 //! `load` reads a directory with the strictest validation a client can request. A [`Static`] holds what one plugin
 //! built from it and tracks changes.
 
 mod error;
 mod load;
+mod order;
 
 use std::{
     path::{Path, PathBuf},
@@ -18,6 +19,7 @@ use auth::reload::{Content as _, Directory, Followed, ReloadError, ReloadMetrics
 pub use error::{ClientFault, ManifestError, ManifestFault, ObjectFault};
 use load::Kinds;
 pub(crate) use load::Loaded;
+pub use order::StaticOrder;
 use outbound::WebhookUsers;
 use registry::resource::Resource;
 use tokio_util::sync::CancellationToken;
@@ -30,6 +32,8 @@ pub const SUFFIX: &str = ".static.k8s.io";
 pub struct PluginConfig {
     /// The manifest directory.
     pub directory: Option<PathBuf>,
+    /// The place of the directory's webhooks among the others.
+    pub order: StaticOrder,
     /// The credentials for calling webhooks.
     pub users: Option<Arc<WebhookUsers>>,
 }
@@ -67,6 +71,11 @@ impl Manifests {
     /// Returns a plugin's credentials for calling webhooks.
     pub(crate) fn users(&self, plugin: &str) -> Option<Arc<WebhookUsers>> {
         self.config(plugin).and_then(|config| config.users.clone())
+    }
+
+    /// Returns the place of a plugin's webhooks from files.
+    pub(crate) fn order(&self, plugin: &str) -> StaticOrder {
+        self.config(plugin).map(|config| config.order).unwrap_or_default()
     }
 
     fn config(&self, plugin: &str) -> Option<&PluginConfig> {

@@ -84,7 +84,7 @@ pub(crate) fn plugin(
         let files = manifests.of(plugin, move |loaded| Hook::all_of_files(&loaded, &of_files))?;
         Ok::<_, ManifestError>(Webhooks {
             engine: engine.clone(),
-            source: inventory.add(WebhookSource::new(lister, callers, files)),
+            source: inventory.add(WebhookSource::new(lister, callers, files, manifests.order(plugin))),
             metrics: metrics.clone(),
             kind,
         })

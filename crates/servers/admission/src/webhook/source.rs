@@ -21,7 +21,7 @@ use tokio::sync::Mutex;
 use crate::{
     conditions::Conditions,
     manifest,
-    manifest::{Loaded, Static},
+    manifest::{Loaded, Static, StaticOrder},
     matching::{Matches, is_configuration, is_review},
     source::agree_in,
     webhook::review::Version,
@@ -124,6 +124,7 @@ pub(super) struct WebhookSource {
     configurations: Arc<Lister>,
     /// The webhooks from manifests.
     files: Option<Arc<Static<Arc<Hook>>>>,
+    order: StaticOrder,
     callers: Callers,
     state: ArcSwapOption<State>,
     /// The parsed configurations. Held while they are read, so that each is read once.
@@ -146,11 +147,16 @@ struct Read {
 }
 
 impl WebhookSource {
-    pub(super) fn new(configurations: Arc<Lister>, callers: Callers, files: Option<Arc<Static<Arc<Hook>>>>) -> Self {
-        WebhookSource { configurations, files, callers, state: ArcSwapOption::empty(), parsed: Mutex::default() }
+    pub(super) fn new(
+        configurations: Arc<Lister>,
+        callers: Callers,
+        files: Option<Arc<Static<Arc<Hook>>>>,
+        order: StaticOrder,
+    ) -> Self {
+        WebhookSource { configurations, files, order, callers, state: ArcSwapOption::empty(), parsed: Mutex::default() }
     }
 
-    /// Returns the webhooks that may apply to writes of a row, manifest webhooks first; `None` if there are none. Only
+    /// Returns the webhooks that may apply to writes of a row, in the order of calls; `None` if there are none. Only
     /// manifest webhooks apply to admission configuration, to prevent lockout.
     ///
     /// # Errors
@@ -225,10 +231,13 @@ impl WebhookSource {
             };
             Ok(Some(Read { object: object.clone(), hooks }))
         });
-        let mut hooks = files.as_deref().cloned().unwrap_or_default();
+
+        let mut of_api: Vec<Arc<Hook>> = Vec::new();
         for read in parsed.values() {
-            hooks.extend(read?.hooks.iter().cloned());
+            of_api.extend(read?.hooks.iter().cloned());
         }
+        let of_files: &[Arc<Hook>] = files.as_deref().map(Vec::as_slice).unwrap_or_default();
+        let hooks = self.order.merge(of_files, &of_api, |hook| hook.configuration.as_str());
         Ok(State { snapshot: snapshot.clone(), files, hooks: Arc::new(hooks) })
     }
 }
