@@ -113,7 +113,8 @@ NOT_TRIED = {
         read-only protect-custom-resources simulation-rules-file cors-allowed-origins *emulation-forward-compatible
         strict-transport-security-directives disable-http2-serving permit-*-sharing tls-cipher-suites tls-min-version
         tls-curve-preferences anonymous-auth *admission* default-*-toleration-seconds allow-privileged
-        aggregator-reject-forwarding-redirect enable-aggregator-routing""",
+        aggregator-reject-forwarding-redirect enable-aggregator-routing disable-pod-subresources""",
+    "The server refuses it": "storage-compression-config enable-endpoint-load-metrics",
 }
 
 

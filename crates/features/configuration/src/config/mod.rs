@@ -22,12 +22,14 @@ mod network;
 mod peers;
 mod pki;
 mod plugin_files;
+mod pod_subresources;
 mod read_only;
 mod recording;
 mod requests;
 mod serving;
 mod simulation;
 mod storage;
+mod unsupported;
 mod watch_cache;
 
 use std::{collections::BTreeMap, path::PathBuf, time::Duration};
@@ -109,6 +111,8 @@ pub struct Config {
     pub leadership: LeadershipTimers,
     /// `--allow-privileged`.
     pub allow_privileged: bool,
+    /// `--disable-pod-subresources`.
+    pub disabled_pod_subresources: Vec<String>,
     /// `--version=v…`: the version that is reported.
     pub version: String,
     /// `--egress-selector-config-file`: proxies for outbound connections.
@@ -200,6 +204,7 @@ impl Config {
         let serving = Serving::from_flags(flags, &requests, &mut findings);
         idle::validate(flags, &mut findings);
         read_only::validate(flags, &mut findings);
+        unsupported::validate(flags, &mut findings);
         let versions = compatibility::versions(flags, &mut findings);
         let features = features::gates(flags, versions, &mut findings);
         let authorization = Authorization::from_flags(flags, &features, &mut findings);
@@ -233,6 +238,7 @@ impl Config {
                 retry: findings.duration(flags, "coordinated-leadership-retry-period"),
             },
             allow_privileged: flags.bool("allow-privileged"),
+            disabled_pod_subresources: pod_subresources::disabled(flags, &mut findings),
             shown_metrics: metrics::shown(flags, versions.binary(), &mut findings),
             version: compatibility::reported(flags, versions, &mut findings),
             egress: egress::selections(flags, &mut findings),

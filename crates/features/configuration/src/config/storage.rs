@@ -41,7 +41,7 @@ pub struct Storage {
     pub history: Duration,
     /// `--from-snapshot`: the snapshot that initializes the embedded store.
     pub from_snapshot: Option<PathBuf>,
-    /// `--watch-cache` and `--watch-cache-sizes`.
+    /// The watch caches' settings.
     pub watch_cache: WatchCache,
     /// `--watch-cache-check-interval`; zero: never.
     pub cache_check_interval: Duration,
@@ -118,7 +118,7 @@ impl Storage {
         let (ca, certificate) = values::etcd_tls(flags, findings);
         Self {
             etcd: (!servers.is_empty()).then_some(Etcd { servers, ca, certificate }),
-            watch_cache: WatchCache::from_flags(flags),
+            watch_cache: WatchCache::from_flags(flags, findings),
             cache_check_interval: findings.duration(flags, "watch-cache-check-interval"),
             prefix: format!("/{}", flags.text("etcd-prefix").trim_matches('/')),
             compaction_interval: values::compaction_interval(flags, findings),

@@ -517,3 +517,42 @@ fn flags_that_upstream_hides_are_accepted() {
     let why = configure(&["--apiserver-count=0"]).expect_err("no servers");
     assert!(why.contains("--apiserver-count should be a positive number"), "{why}");
 }
+
+#[test]
+fn limits_of_caches_and_pods_are_read() {
+    let config =
+        configure(&["--watch-cache-max-events=100", "--disable-pod-subresources=exec,dynamic"]).expect("valid");
+    assert_eq!(config.storage.watch_cache.max_events, Some(100));
+    assert_eq!(config.disabled_pod_subresources, ["exec", "dynamic"]);
+
+    let unset = ["--watch-cache-max-events=0", "--storage-compression-config=", "--enable-endpoint-load-metrics=false"];
+    assert_eq!(configure(&unset).expect("valid").storage.watch_cache.max_events, None);
+}
+
+#[test]
+fn impossible_limits_and_features_are_refused() {
+    for (flag, expect) in [
+        ("--watch-cache-max-events=99", "--watch-cache-max-events must be 0 or at least 100, got 99"),
+        ("--watch-cache-max-events=-1", "--watch-cache-max-events must be 0 or at least 100, got -1"),
+        (
+            "--disable-pod-subresources=exec,status",
+            "--disable-pod-subresources: pod subresource \"status\" is required for core pod lifecycle and cannot be \
+             disabled",
+        ),
+        (
+            "--disable-pod-subresources=logs",
+            "--disable-pod-subresources: unknown pod subresource \"logs\", valid values are: attach, dynamic, \
+             ephemeralcontainers, eviction, exec, log, portforward, proxy, resize",
+        ),
+        (
+            "--storage-compression-config=/c",
+            "--storage-compression-config is not supported by this server; remove the flag",
+        ),
+        (
+            "--enable-endpoint-load-metrics",
+            "--enable-endpoint-load-metrics is not supported by this server; remove the flag",
+        ),
+    ] {
+        assert_eq!(configure(&[flag]).expect_err(flag), expect);
+    }
+}

@@ -1,9 +1,9 @@
-//! The flag table: every flag of upstream's kube-apiserver v1.36, and the few of our own. The parser, the help and the
+//! The flag table: every flag of upstream's kube-apiserver v1.38, and the few of our own. The parser, the help and the
 //! warnings all read it; `config` reads the values by name. A `generic` flag is declared by the library, and has only
 //! its differences here.
 
 use flags::{
-    Effect::{self, Ignored, Used},
+    Effect::{self, Ignored, Refused, Used},
     Flag,
     ValueKind::{self, *},
 };
@@ -113,6 +113,7 @@ pub static FLAGS: &[Flag] = &[
     row(Generic, "cors-allowed-origins", Strings, "", Used, "Regular expressions for the origins that may send cross-origin requests. If empty, CORS is disabled."),
     row(Generic, "emulated-version", Strings, "", Used, "Kubernetes version whose APIs and feature gates the server emulates, from 1.33 to 1.37, as 1.35 or kube=1.35. 1.37 has had no complete comparison with the Go server."),
     row(Generic, "emulation-forward-compatible", Bool, "", Used, "With --emulated-version, also serve newer beta and stable versions of the enabled APIs."),
+    row(Generic, "enable-endpoint-load-metrics", Bool, "", Refused, "Report the server's load in response headers. This server does not implement the RequestCostAggregation feature."),
     row(Generic, "external-hostname", String, "", Used, "Host name or IP address, with an optional port, to use in URLs that the server generates, such as those in OpenID discovery."),
     row(Generic, "feature-gates", FeatureGates, "", Used, "Feature gates to enable or disable, as Name=true,Other=false. An unknown or locked gate is an error. The gates are:"),
     row(Generic, "goaway-chance", Float, "", Used, "Probability, from 0 to 0.02, of answering an HTTP/2 request with GOAWAY, so that clients reconnect and spread across servers behind a load balancer."),
@@ -147,8 +148,10 @@ pub static FLAGS: &[Flag] = &[
     row(Etcd, "etcd-servers-overrides", Strings, "", Used, "Separate etcd clusters for individual resources, as group/resource#server1;server2. Requires --etcd-servers, and uses the same certificates."),
     row(Etcd, "lease-reuse-duration-seconds", Int, "60", Used, "Time in seconds for which an etcd lease is reused for new objects with a TTL, such as Events."),
     row(Etcd, "storage-backend", String, "", Used, "Storage backend for --etcd-servers. The only value is etcd3."),
+    row(Etcd, "storage-compression-config", String, "", Refused, "File that selects the resources to compress in etcd. This server reads compressed values, but does not write them."),
     row(Etcd, "storage-media-type", String, "application/json", Used, "Encoding of built-in objects in etcd: application/json or application/vnd.kubernetes.protobuf. Both are always readable. The Go server's default is protobuf. The embedded store ignores it."),
     row(Etcd, "watch-cache", Bool, "true", Used, "The watch cache is always enabled. With false, lists at resourceVersion 0 are paginated, as in a Go server without the cache."),
+    row(Etcd, "watch-cache-max-events", Int, "", Used, "Maximum number of recent changes that the watch cache keeps for each resource: at least 100, or 0 for 102400. Their total size is limited too."),
     row(Etcd, "watch-cache-sizes", Strings, "", Used, "Watch cache settings per resource, as resource.group#size. Size 0 means --watch-cache=false for that resource. Other sizes are ignored, since caches are sized automatically."),
     // Secure serving
     generic("bind-address"),
@@ -273,6 +276,7 @@ pub static FLAGS: &[Flag] = &[
     row(Misc, "coordinated-leadership-lease-duration", Duration, "15s", Used, "Duration of the lease that this server holds to run coordinated leader election."),
     row(Misc, "coordinated-leadership-renew-deadline", Duration, "10s", Used, "Time after which this server gives up the coordinated leader election lease if it cannot renew it."),
     row(Misc, "coordinated-leadership-retry-period", Duration, "2s", Used, "Interval between attempts to acquire or renew the coordinated leader election lease."),
+    row(Misc, "disable-pod-subresources", Strings, "", Used, "Subresources of pods that the server does not serve: attach, dynamic, ephemeralcontainers, eviction, exec, log, portforward, proxy or resize."),
     row(Misc, "enable-aggregator-routing", Bool, "", Used, "Connect to aggregated API servers and webhooks at their endpoint IPs instead of their Service's cluster IP."),
     row(Misc, "enable-logs-handler", Bool, "", Used, "Deprecated: serve the files in /var/log at /logs."),
     row(Misc, "endpoint-reconciler-type", String, "lease", Used, "How the endpoints of the kubernetes Service are maintained: lease, master-count or none."),

@@ -2,7 +2,7 @@ use apimachinery::{config::nearest, meta::GoDuration};
 
 use super::{table::Section, *};
 
-/// The flags of kube-apiserver v1.36.2: section, flag, type, default.
+/// The flags of kube-apiserver v1.36.2, and those that v1.38.0 added: section, flag, type, default.
 const UPSTREAM: &str = include_str!("upstream.tsv");
 
 #[test]

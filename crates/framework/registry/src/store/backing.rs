@@ -130,6 +130,10 @@ pub struct RegistrySettings {
     pub deletes_unreadable: bool,
     /// `--runtime-config`: which built-in versions and resources are served.
     pub apis: Enablement,
+    /// `--disable-pod-subresources`: the subresources that the row of pods loses.
+    pub disabled_pod_subresources: Vec<String>,
+    /// `--watch-cache-max-events`: the most changes that each watch cache keeps, in place of its default.
+    pub max_cached_changes: Option<usize>,
     /// The enabled features.
     pub features: Features,
     /// The emulated Kubernetes version, and the versions that must be able to read stored objects.
@@ -156,6 +160,8 @@ impl Default for RegistrySettings {
             collects_garbage: true,
             deletes_unreadable: false,
             apis: Enablement::default(),
+            disabled_pod_subresources: Vec::new(),
+            max_cached_changes: None,
             features: Features::default(),
             versions: Versions::default(),
             placement: Placement::default(),

@@ -234,6 +234,9 @@ impl Lister {
         if self.row.group == "discovery.k8s.io" {
             options.labels_from = 0;
         }
+        if let Some(changes) = self.settings().max_cached_changes {
+            options.window.max_changes = changes;
+        }
 
         let cache = Cache::start(self.store.clone(), self.prefix.to_string(), self.form.clone(), options);
         if self.settings().features.enabled(FeatureGate::ConcurrentWatchObjectDecode) {

@@ -248,6 +248,8 @@ pub fn registry_settings(config: &Config, placement: Placement) -> RegistrySetti
         event_ttl: config.storage.event_ttl,
         min_watch_timeout: config.requests.min_watch_timeout,
         apis: config.apis.clone(),
+        disabled_pod_subresources: config.disabled_pod_subresources.clone(),
+        max_cached_changes: config.storage.watch_cache.max_events,
         collects_garbage: config.collects_garbage,
         features: config.features.features(),
         versions: config.versions,
