@@ -78,6 +78,10 @@ pub fn resources_for(settings: &RegistrySettings, family: Family) -> Vec<Resourc
         let strategy = KindStrategy::new(SERVICES, row.schema.clone(), row.strategy.traits().metadata_revalidation);
         row.strategy = Arc::new(strategy.with_family(family));
     }
+    for pods in rows.iter_mut().filter(|row| row.group.is_empty() && row.plural == "pods") {
+        pods.subresources
+            .retain(|sub| !settings.disabled_pod_subresources.iter().any(|name| name.as_str() == sub.name.as_str()));
+    }
     let mut rows = stored_for(with_features(rows, &settings.features), settings.versions.compatible);
     move_storage(&mut rows, settings.versions);
     rows.iter_mut().for_each(|row| row.show_hash(&settings.features));
