@@ -63,7 +63,7 @@ groups:
           summary: The embedded store of {{ $labels.instance }} has a fault, or no etcd member answers it.
       - alert: StoreErrors
         expr: |
-          sum by (instance) (rate(etcd_request_errors_total{job="apiserver"}[5m]))
+          sum by (instance) (rate(etcd_request_errors_total{job="apiserver", reason!="Conflict"}[5m]))
             / sum by (instance) (rate(etcd_requests_total{job="apiserver"}[5m])) > 0.05
         for: 10m
         labels: {severity: critical}

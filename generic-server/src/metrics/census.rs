@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use apimachinery::compatibility;
+use apimachinery::compatibility::{self, Change};
 use histograms::families;
 use parking_lot::Mutex;
 use prometheus::proto::{Metric, MetricFamily, MetricType};
@@ -11,6 +11,8 @@ use super::MetricsFilter;
 
 /// Upstream's families that are not ALPHA, each with its stability level and any release that has deprecated it.
 const STABILITY: &str = include_str!("stability.tsv");
+/// The families that join them with [`Change::RevisedMetrics`].
+const REVISED_STABILITY: &str = include_str!("revised_stability.tsv");
 
 /// The families that have had a series. The registry cannot list the others.
 #[derive(Default)]
@@ -50,6 +52,8 @@ fn count(labels: &[(&str, &str)], number: usize) -> Metric {
 }
 
 fn stability(name: &str) -> (&'static str, &'static str) {
-    let columns = STABILITY.lines().find_map(|row| row.strip_prefix(name)?.strip_prefix('\t')).unwrap_or("ALPHA");
+    let revised = if Change::RevisedMetrics.applies() { REVISED_STABILITY } else { "" };
+    let mut rows = STABILITY.lines().chain(revised.lines());
+    let columns = rows.find_map(|row| row.strip_prefix(name)?.strip_prefix('\t')).unwrap_or("ALPHA");
     columns.split_once('\t').unwrap_or((columns, ""))
 }

@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use apimachinery::Str;
+use apimachinery::{Str, compatibility::Change};
 use async_trait::async_trait;
 use bytes::Bytes;
 use histograms::{
@@ -21,11 +21,14 @@ use storage::{Error, Expect, KeyValue, Layer, Range, RangeResult, Revision, Stor
 use crate::resource::Resource;
 
 const LABELS: [&str; 3] = ["operation", "group", "resource"];
+const LABELS_WITH_REASON: [&str; 4] = ["operation", "group", "resource", "reason"];
 
 /// The metric families. They use etcd's names for every store, because dashboards query those.
 struct Families {
     requests: IntCounterVec,
     errors: IntCounterVec,
+    /// Whether errors have the label `reason`. Conflicts then count too.
+    has_reasons: bool,
     durations: HistogramVec,
 }
 
@@ -34,9 +37,12 @@ static FAMILIES: ServerLocal<Families> = ServerLocal::new(|| {
     let errors = Opts::new("etcd_request_errors_total", "Storage operations that failed or were abandoned.");
     let durations =
         HistogramOpts::new("etcd_request_duration_seconds", "Time that operations of the storage took, in seconds.");
+    let has_reasons = Change::RevisedMetrics.applies();
+    let error_labels: &[&str] = if has_reasons { &LABELS_WITH_REASON } else { &LABELS };
     Families {
+        has_reasons,
         requests: IntCounterVec::new(requests, &LABELS).expect("constant names are valid"),
-        errors: IntCounterVec::new(errors, &LABELS).expect("constant names are valid"),
+        errors: IntCounterVec::new(errors, error_labels).expect("constant names are valid"),
         durations: HistogramVec::new(durations.buckets(LATENCY_BUCKETS.to_vec()), &LABELS)
             .expect("constant names are valid"),
     }
@@ -64,7 +70,8 @@ pub fn register_storage_operations(registry: &Prometheus) {
 /// The storage operations of the last minutes. Clones share them.
 #[derive(Clone, Default)]
 pub struct RecentOperations {
-    /// All operations. A failure is what `etcd_request_errors_total` counts, unless its caller hardly waited.
+    /// All operations. A failure is what `etcd_request_errors_total` counts, except for conflicts, and unless
+    /// its caller hardly waited.
     pub outcomes: Outcomes,
     /// The writes. A failure is a slow one.
     pub latencies: Outcomes,
@@ -103,7 +110,6 @@ pub(super) struct Measured {
 /// The series of one operation on one resource.
 struct Series {
     requests: IntCounter,
-    errors: IntCounter,
     durations: Histogram,
 }
 
@@ -111,10 +117,45 @@ struct Series {
 struct Running<'a> {
     series: &'a Series,
     operation: Operation,
-    resource: &'a str,
+    store: &'a Measured,
     since: Instant,
-    has_ended: bool,
-    is_answered: bool,
+    outcome: Outcome,
+}
+
+/// How an operation has ended.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Outcome {
+    /// The store has answered, perhaps that the request is wrong or that its revision is compacted.
+    Answered,
+    /// The key was not in the expected state.
+    Conflict,
+    /// The store is at fault. Holds the name of the gRPC code that fits.
+    Failed(&'static str),
+    /// The caller has stopped waiting.
+    Abandoned,
+}
+
+impl Outcome {
+    fn of(error: &Error) -> Self {
+        match error {
+            Error::Conflict { .. } => Outcome::Conflict,
+            Error::NoSpace(_) => Outcome::Failed("ResourceExhausted"),
+            Error::Unavailable(_) => Outcome::Failed("Unavailable"),
+            Error::Timeout(_) => Outcome::Failed("DeadlineExceeded"),
+            Error::Corrupt(_) => Outcome::Failed("DataLoss"),
+            _ => Outcome::Answered,
+        }
+    }
+
+    /// Returns the label of an error.
+    fn reason(self) -> Option<&'static str> {
+        match self {
+            Outcome::Answered => None,
+            Outcome::Conflict => Some("Conflict"),
+            Outcome::Failed(code) => Some(code),
+            Outcome::Abandoned => Some("Canceled"),
+        }
+    }
 }
 
 impl Drop for Running<'_> {
@@ -123,12 +164,14 @@ impl Drop for Running<'_> {
         let took = self.since.elapsed();
         self.series.durations.observe(took.as_secs_f64());
         let recent = RECENT.get();
-        let text = || format!("{} {}", NAMES[self.operation as usize], self.resource);
-        if self.is_answered {
-            recent.outcomes.succeeded(self.since + took);
-        } else {
-            self.series.errors.inc();
-            if self.has_ended || took >= UNANSWERED_AFTER {
+        let text = || format!("{} {}", NAMES[self.operation as usize], self.store.resource);
+        self.store.count_error(self.operation, self.outcome);
+        match self.outcome {
+            Outcome::Answered | Outcome::Conflict => {
+                recent.outcomes.succeeded(self.since + took);
+            }
+            Outcome::Abandoned if took < UNANSWERED_AFTER => {}
+            Outcome::Failed(_) | Outcome::Abandoned => {
                 recent.outcomes.failed(self.since + took, &text(), "");
             }
         }
@@ -148,35 +191,38 @@ impl Measured {
         [NAMES[operation], &self.group, &self.resource]
     }
 
+    /// Counts an operation if it has ended in an error.
+    fn count_error(&self, operation: Operation, outcome: Outcome) {
+        let Some(reason) = outcome.reason() else { return };
+        let families = FAMILIES.get();
+        let [operation, group, resource] = self.labels(operation as usize);
+        if families.has_reasons {
+            families.errors.with_label_values(&[operation, group, resource, reason]).inc();
+        } else if outcome != Outcome::Conflict {
+            families.errors.with_label_values(&[operation, group, resource]).inc();
+        }
+    }
+
     async fn timed<T>(&self, operation: Operation, run: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
         let place = operation as usize;
         let series = self.operations[place].get_or_init(|| {
             let labels = self.labels(place);
+            // A series that starts at zero shows its first error as a rate. The reasons of errors are not known yet.
+            if !FAMILIES.get().has_reasons {
+                FAMILIES.get().errors.with_label_values(&labels).inc_by(0);
+            }
             Series {
                 requests: FAMILIES.get().requests.with_label_values(&labels),
-                errors: FAMILIES.get().errors.with_label_values(&labels),
                 durations: FAMILIES.get().durations.with_label_values(&labels),
             }
         });
-        let mut running = Running {
-            series,
-            operation,
-            resource: &self.resource,
-            since: Instant::now(),
-            has_ended: false,
-            is_answered: false,
-        };
+        let mut running =
+            Running { series, operation, store: self, since: Instant::now(), outcome: Outcome::Abandoned };
         let result = run.await;
-        running.has_ended = true;
-        running.is_answered = !result.as_ref().is_err_and(is_fault);
+        running.outcome = result.as_ref().err().map_or(Outcome::Answered, Outcome::of);
         drop(running);
         result
     }
-}
-
-/// Returns whether an error is the store's fault, unlike a conflict or a compacted revision.
-fn is_fault(error: &Error) -> bool {
-    matches!(error, Error::NoSpace(_) | Error::Unavailable(_) | Error::Timeout(_) | Error::Corrupt(_))
 }
 
 /// Classifies a write to a key.

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use apimachinery::compatibility::Change;
 use histograms::owned::{Owners, Removable};
 use prometheus::{HistogramOpts, HistogramVec, IntCounterVec, Opts, Registry};
 use registry::admission::Operation;
@@ -11,8 +12,9 @@ use registry::admission::Operation;
 pub(crate) struct Metrics {
     durations: HistogramVec,
     requests: IntCounterVec,
-    rejections: IntCounterVec,
-    open: IntCounterVec,
+    /// Under each of the names that the release has for them.
+    rejections: Vec<IntCounterVec>,
+    open: Vec<IntCounterVec>,
     exclusions: IntCounterVec,
     /// The names of the webhooks in effect.
     pub(super) owners: Owners,
@@ -26,6 +28,10 @@ impl Metrics {
         let valid = "constant names and labels are valid";
         let counter =
             |name: &str, help: &str, labels: &[&str]| IntCounterVec::new(Opts::new(name, help), labels).expect(valid);
+        let twins = |names: [&str; 2], help: &str, labels: &[&str]| {
+            let served = if Change::RevisedMetrics.applies() { &names[..] } else { &names[..1] };
+            served.iter().map(|name| counter(name, help, labels)).collect::<Vec<_>>()
+        };
         let durations = HistogramOpts::new(
             "apiserver_admission_webhook_admission_duration_seconds",
             "Time of calls of admission webhooks, in seconds.",
@@ -41,13 +47,13 @@ impl Metrics {
                 "Calls of admission webhooks by the code of what came of them.",
                 &["name", "type", "operation", "code", "rejected"],
             ),
-            rejections: counter(
-                "apiserver_admission_webhook_rejection_count",
+            rejections: twins(
+                ["apiserver_admission_webhook_rejection_count", "apiserver_admission_webhook_rejection_total"],
                 "Writes that webhooks, or their failures, have refused.",
                 &["name", "type", "operation", "error_type", "rejection_code"],
             ),
-            open: counter(
-                "apiserver_admission_webhook_fail_open_count",
+            open: twins(
+                ["apiserver_admission_webhook_fail_open_count", "apiserver_admission_webhook_fail_open_total"],
                 "Failures of admission webhooks that were ignored.",
                 &["name", "type"],
             ),
@@ -61,13 +67,11 @@ impl Metrics {
     }
 
     pub(crate) fn register(&self, registry: &Registry) {
-        let families: Vec<Box<dyn Removable>> = vec![
-            Box::new(self.durations.clone()),
-            Box::new(self.requests.clone()),
-            Box::new(self.rejections.clone()),
-            Box::new(self.open.clone()),
-            Box::new(self.exclusions.clone()),
-        ];
+        let mut families: Vec<Box<dyn Removable>> =
+            vec![Box::new(self.durations.clone()), Box::new(self.requests.clone()), Box::new(self.exclusions.clone())];
+        for family in self.rejections.iter().chain(&self.open) {
+            families.push(Box::new(family.clone()));
+        }
         self.owners.series(["name"], families).register(registry);
     }
 
@@ -88,11 +92,15 @@ impl Metrics {
     pub(super) fn rejected(&self, name: &str, kind: &str, operation: Operation, error: &str, code: u16) {
         // Each code outside the HTTP range would otherwise create a series.
         let code = code.min(600).to_string();
-        self.rejections.with_label_values(&[name, kind, operation.name(), error, &code]).inc();
+        for family in &self.rejections {
+            family.with_label_values(&[name, kind, operation.name(), error, &code]).inc();
+        }
     }
 
     pub(super) fn failed_open(&self, name: &str, kind: &str) {
-        self.open.with_label_values(&[name, kind]).inc();
+        for family in &self.open {
+            family.with_label_values(&[name, kind]).inc();
+        }
     }
 
     pub(super) fn excluded(&self, name: &str, kind: &str, operation: Operation) {
