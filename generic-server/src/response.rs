@@ -58,8 +58,8 @@ pub(crate) fn unknown_path(request: &Request) -> Response {
     error(&Status::new(404, reason::NOT_FOUND, "404 page not found").quoting(Quotes::Names), wanted(request))
 }
 
-/// Adds the resourceVersion of a written or removed object's JSON to the Status that reports the success, in the releases
-/// that do. A client can then wait for its own cache to reach that version.
+/// Copies the resourceVersion from an object's JSON into the Status that reports its write or removal, in the releases
+/// that do so. A client can then wait for its own cache to reach that version.
 #[doc(hidden)]
 pub fn report_version(status: &mut Value, object: &[u8], features: &Features) {
     if features.enabled(Change::VersionsInOutcomes)

@@ -15,12 +15,13 @@ const MUTATING: &str = "/apis/admissionregistration.k8s.io/v1/mutatingwebhookcon
 
 /// Builds a configuration whose one webhook is called at this path for new Secrets.
 fn configuration(name: &str, webhook: &Webhook, path: &str) -> Value {
+    let url = format!("https://127.0.0.1:{}{path}", webhook.port());
     json!({
         "apiVersion": "admissionregistration.k8s.io/v1", "kind": "MutatingWebhookConfiguration",
         "metadata": {"name": name},
         "webhooks": [{
             "name": "hook.example.com", "admissionReviewVersions": ["v1"], "sideEffects": "None",
-            "clientConfig": {"url": format!("https://127.0.0.1:{}{path}", webhook.port()), "caBundle": webhook.bundle()},
+            "clientConfig": {"url": url, "caBundle": webhook.bundle()},
             "rules": [{"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["secrets"]}],
         }],
     })
