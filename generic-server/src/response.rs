@@ -4,12 +4,14 @@ use std::{collections::HashSet, sync::Arc};
 
 use apimachinery::{
     Value,
-    codec::{Media, cbor, json, protobuf, yaml},
-    meta::status::{Details, Status},
+    codec::{Media, cbor, json, protobuf, scan, yaml},
+    compatibility::Change,
+    meta::status::{Details, Quotes, Status, reason},
     request::Verb,
 };
 use bytes::Bytes;
 use http::{HeaderValue, Response as HttpResponse, StatusCode, header};
+use registry::features::Features;
 
 pub use crate::negotiate::{Accepted, Form, Offer};
 use crate::{
@@ -43,9 +45,28 @@ pub fn text(code: StatusCode, body: impl Into<Bytes>) -> Response {
     response
 }
 
-/// Returns the 404 response for a path that no server in the chain handles.
+/// Returns the 404 response in plain text, as Go's `http.NotFound` sends it.
 pub fn page_not_found() -> Response {
     text(StatusCode::NOT_FOUND, "404 page not found\n")
+}
+
+/// Returns the 404 response for a path that no server in the chain handles.
+pub(crate) fn unknown_path(request: &Request) -> Response {
+    if !Change::StatusForUnknownPaths.applies() {
+        return page_not_found();
+    }
+    error(&Status::new(404, reason::NOT_FOUND, "404 page not found").quoting(Quotes::Names), wanted(request))
+}
+
+/// Copies the resourceVersion from an object's JSON into the Status that reports its write or removal, in the releases
+/// that do so. A client can then wait for its own cache to reach that version.
+#[doc(hidden)]
+pub fn report_version(status: &mut Value, object: &[u8], features: &Features) {
+    if features.enabled(Change::VersionsInOutcomes)
+        && let Some(version) = scan::text(object, &["metadata", "resourceVersion"])
+    {
+        status.set(&["metadata", "resourceVersion"], &*version);
+    }
 }
 
 /// Builds a response from encoded bytes.
