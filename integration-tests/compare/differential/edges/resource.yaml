@@ -109,6 +109,12 @@ DeviceTaintRule:
   - {spec: {taint: {effect: NoExecute}}}
   - {$on: status, status: {conditions: [*condition]}}
   - {$on: status, status: {conditions: {$times: [9, [*condition]]}}}
+- spec: {deviceSelector: {}, taint: &taint {key: a, effect: NoSchedule, timeAdded: "2020-01-01T00:00:00Z"}}
+- spec: {deviceSelector: {all: false}, taint: *taint}
+- spec: {deviceSelector: {all: true, driver: *driver}, taint: *taint}
+- - spec: {deviceSelector: {all: true}, taint: *taint}
+  - {spec: {deviceSelector: {all: null}}}
+  - {spec: {deviceSelector: {pool: a}}}
 ResourcePoolStatusRequest:
 - spec: {driver: *driver, poolName: a//B, limit: 1001}
 - - spec: {driver: *driver, poolName: a, limit: 1}
