@@ -12,16 +12,17 @@ from testbed import TESTS
 from testbed.isolation import interrupt, on_interruption, run_isolated
 from testbed.seeds import seed_list
 
-from . import crd_server
+from . import crd_server, shapes
 from .emulation import MUTATING_POLICY_FLAGS, EmulationRun, Emulator
 from .judgment import judge_again
 from .plan import FAMILIES
 from .reach import Reach
 from .run import Run
-from .servers import ACCESS, COMBINATIONS, PROFILES, Servers
+from .servers import ACCESS, COMBINATIONS, PROFILES, Servers, profile_flags
 from .webhook import Webhook
 
-NEWEST = "1.36"
+# This server serves earlier releases as the Go server of this release emulates them.
+EMULATOR_RELEASE = "1.36"
 
 
 def parse_arguments() -> argparse.Namespace:
@@ -36,7 +37,7 @@ def parse_arguments() -> argparse.Namespace:
     add("--go", type=Path, help="the Go server (default: that of tools/go-peers)")
     add("--crd-server", metavar="RELEASE", help="the Go server serves only CRDs, and is of this release, such as 1.37")
     add("--emulated-version", help="the version that both serve (default: that of the Go server)")
-    add("--emulator", type=Path, help=f"a Go server of {NEWEST}, whose emulation may explain differences from --go")
+    add("--emulator", type=Path, help=f"a Go server of {EMULATOR_RELEASE}, whose emulation may explain differences")
     add("--go-against-go", action="store_true", help="use a second Go server as ours, to find this tool's own noise")
     add("--profile", choices=PROFILES, default="default", help="the APIs and feature gates to enable")
     add("--flag", action="append", default=[], help="another flag for both servers, as --flag=--name=value")
@@ -82,14 +83,17 @@ def compare(arguments: argparse.Namespace, directory: Path) -> bool:
     if not (release := arguments.crd_server):
         release = re.findall(r"v(\d+\.\d+)", subprocess.check_output([arguments.go, "--version"], text=True))[0]
     version = arguments.emulated_version or release
-    flags = [*PROFILES[arguments.profile], *arguments.flag]
-    go = [str(arguments.go.resolve()), *flags, *([f"--emulated-version={version}"] if version != release else [])]
+    minor = int(version.split(".")[1])
+    shapes.use_release(minor)
+
+    emulation = f"--emulated-version={version}"
+    flags = [*profile_flags(arguments.profile, minor), *arguments.flag]
+    go = [str(arguments.go.resolve()), *flags, *([emulation] if version != release else [])]
     if ACCESS in arguments.families and release in ("1.33", "1.34"):
         # This server lacks that alpha gate, which excuses pods in a user namespace.
         go.append("--feature-gates=UserNamespacesPodSecurityStandards=false")
-    ours = None if arguments.go_against_go else [str(arguments.server.resolve()), *flags]
-    if ours and version != NEWEST:
-        ours.append(f"--emulated-version={version}")
+    ours = None if arguments.go_against_go else [str(arguments.server.resolve()), *flags, emulation]
+
     servers = Servers(directory, ours, go, arguments.profile, is_access=ACCESS in arguments.families)
     if arguments.crd_server:
         crd_server.prepare(servers, directory)
@@ -97,10 +101,10 @@ def compare(arguments: argparse.Namespace, directory: Path) -> bool:
     setting = f"go={release} emulated={version} profile={arguments.profile}"
     run: Run
     if arguments.emulator:
-        command = [str(arguments.emulator.resolve()), f"--emulated-version={version}"]
+        command = [str(arguments.emulator.resolve()), emulation]
         if arguments.profile == COMBINATIONS:
             command += MUTATING_POLICY_FLAGS
-        emulator = Emulator(command, f"go={NEWEST} emulated={version} profile={arguments.profile}")
+        emulator = Emulator(command, f"go={EMULATOR_RELEASE} emulated={version} profile={arguments.profile}")
         run = EmulationRun(arguments, servers, Webhook(directory), setting, emulator)
     else:
         run = (crd_server.CrdRun if arguments.crd_server else Run)(arguments, servers, Webhook(directory), setting)

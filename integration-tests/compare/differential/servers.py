@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import resource
 import shutil
 import ssl
@@ -10,6 +11,7 @@ from collections import defaultdict
 from pathlib import Path
 from typing import Any
 
+from testbed import TESTS
 from testbed.client import HOST
 from testbed.processes import Process, write_server_files
 
@@ -66,6 +68,18 @@ CONNECTIONS = 25
 # No timeout of a server or a step is shorter, so a failure that takes less time is not caused by a busy machine.
 STALL_SECONDS = 0.9
 ATTEMPTS = 4
+GATES = TESTS.parent / "crates/framework/registry/src/features/gates.rs"
+
+
+def profile_flags(profile: str, minor: int) -> list[str]:
+    """Returns a profile's flags for the release 1.MINOR."""
+    if profile != "all":
+        return PROFILES[profile]
+
+    # `AllAlpha` and `AllBeta` would turn these gates on in the Go server alone.
+    table = GATES.read_text().partition("static UNIMPLEMENTED")[2].partition("];")[0]
+    lacking = [gate for gate, since in re.findall(r"\(FeatureGate::(\w+), (\d+)\)", table) if int(since) <= minor]
+    return [*PROFILES[profile], *(f"--feature-gates={gate}=false" for gate in lacking)]
 
 
 class Server(Process):

@@ -24,6 +24,22 @@ class Site(NamedTuple):
     name: str
 
 
+def use_release(minor: int) -> None:
+    """Gives each field the facts that it has in the release 1.MINOR, such as the values of its enum."""
+    for name, text in TYPES.items():
+        if '"changed"' in text and "fields" in (definition := json.loads(text)):
+            definition["fields"] = {field: in_release(shape, minor) for field, shape in definition["fields"].items()}
+            TYPES[name] = json.dumps(definition)
+    _fields.cache_clear()
+    _children.cache_clear()
+
+
+def in_release(shape: Shape, minor: int) -> Shape:
+    """Returns a field's shape in the release 1.MINOR."""
+    changes = [facts for since, facts in shape.get("changed", ()) if since <= minor]
+    return changes[-1] if changes else shape
+
+
 def restrict(definitions: Json) -> None:
     """Keeps only the fields that the definitions of an OpenAPI v2 document have."""
     for name, definition in definitions.items():

@@ -21,6 +21,8 @@ CLASSES = {
 _DISCOVERY = (TESTS.parent / "kube-core/tests/discovery.tsv").read_text().splitlines()
 _BUILT_IN = {it.split("\t")[1].partition("/")[0] for it in _DISCOVERY if "\t" in it and not it.startswith("#")}
 _BUILT_IN |= {"apiservices", "customresourcedefinitions"}
+# That file has only the resources of the default release.
+_BUILT_IN |= {"compositepodgroups", "evictionrequests", "evictions"}
 _WORKLOADS = {"cronjobs", "daemonsets", "deployments", "jobs", "replicasets", "replicationcontrollers", "statefulsets"}
 _CLAIMS = {"resourceclaims", "resourceclaimtemplates"}
 SETS = {
