@@ -91,6 +91,7 @@ mod proxies;
 mod races;
 mod readme;
 mod refusals;
+mod release_138;
 mod release_changes;
 mod releases;
 mod reloads;

@@ -1,0 +1,12 @@
+//! What Kubernetes 1.38 has changed, beside the answers of 1.37.
+
+mod admission_files;
+mod compressed_values;
+mod controllers;
+mod custom_rules;
+mod devices;
+mod group_rules;
+mod pods;
+mod protocol;
+mod quantities_and_plugins;
+mod tables;
