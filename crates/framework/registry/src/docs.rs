@@ -10,7 +10,8 @@ const UNIT: char = '\u{1f}';
 const WATCH_EVENT: &str = "io.k8s.apimachinery.pkg.apis.meta.v1.WatchEvent";
 
 /// Parts of the names of definitions that k8s-openapi lacks, each with the part that names the counterpart that it has.
-const COUNTERPARTS: [(&str, &str); 4] = [
+const COUNTERPARTS: [(&str, &str); 5] = [
+    (".scheduling.v1.WorkloadTopologyConstraint", ".scheduling.v1alpha3.TopologyConstraint"),
     (".scheduling.v1.Workload", ".scheduling.v1alpha3.Workload"),
     (".scheduling.v1beta1.CompositePodGroup", ".scheduling.v1alpha3.CompositePodGroup"),
     (".CounterRequirement", ".Counter"),

@@ -134,6 +134,7 @@ fn openapi_describes_new_and_renamed_types() {
         ("resource.v1.DeviceTaintSelector", "all"),
         ("resource.v1.CounterRequirement", "value"),
         ("scheduling.v1.WorkloadPodGroupSchedulingPolicy", "gang"),
+        ("scheduling.v1.WorkloadTopologyConstraint", "key"),
     ] {
         let field = &definitions[format!("io.k8s.api.{name}")]["properties"][member];
         assert!(field["description"].is_string(), "{name}.{member}: {field}");
