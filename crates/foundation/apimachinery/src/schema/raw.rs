@@ -239,11 +239,15 @@ mod tests {
     use super::*;
     use crate::schema::{Schema, Shape, builtin};
 
+    /// The types that contain themselves. None has a raw field.
+    const RECURSIVE: [&str; 3] = ["CompositePodGroupTemplate", "ConditionsAwareDecision", "JSONSchemaProps"];
+
     fn find(schema: &Schema, path: &str, found: &mut BTreeSet<String>) {
         match (&schema.shape, &schema.resolve().shape) {
             (Shape::Ref(id), _) if builtin::type_name(*id) == "RawExtension" => _ = found.insert(path.to_owned()),
-            (Shape::Ref(id), _)
-                if matches!(builtin::type_name(*id), "JSONSchemaProps" | "CompositePodGroupTemplate") => {}
+            (Shape::Ref(id), _) if RECURSIVE.contains(&builtin::type_name(*id)) => {}
+            // Only an AuthorizationConditionsReview holds one, and that kind is not served.
+            (Shape::Ref(id), _) if builtin::type_name(*id) == "AdmissionRequest" => {}
             (_, Shape::Object(object)) => {
                 object.fields.iter().for_each(|field| find(&field.schema, &format!("{path}.{}", field.name), found));
             }
