@@ -28,6 +28,7 @@ pub(super) fn pod_with(pod: &mut Value, pod_level: fn(&mut Value)) {
     for list in ["containerStatuses", "initContainerStatuses", "ephemeralContainerStatuses"] {
         each_written(status, list, allocated);
     }
+    each_written(status, super::claimed::extra::MEMBER, amounts);
 }
 
 fn spec_of_pod(spec: &mut Value, pod_level: fn(&mut Value)) {
