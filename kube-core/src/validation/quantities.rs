@@ -114,7 +114,9 @@ pub(crate) fn amount(entry: &Field<'_>, name: &str, amount: &Quantity, errors: &
     if amount.sign() < 0 {
         entry.invalid_as(amount.text(), "must be greater than or equal to 0", errors);
     }
-    if (OBJECTS.contains(&name) || is_extended_resource(name)) && !counts_as_integer(amount, errors) {
+    let counts_processes = name == "pids" && errors.enabled(Change::LimitOnlyResources);
+    let is_count = OBJECTS.contains(&name) || is_extended_resource(name) || counts_processes;
+    if is_count && !counts_as_integer(amount, errors) {
         entry.invalid_as(amount.text(), "must be an integer", errors);
     }
 }

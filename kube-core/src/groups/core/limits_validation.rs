@@ -11,6 +11,7 @@ use apimachinery::{
 };
 use registry::resource::WriteContext;
 
+use super::pods::resources::is_limit_only;
 use crate::validation::{
     Errors, Field, Go, Member, container_resource_name, is_quota_resource, may_be_overcommitted, quota_resource_name,
     resource_amount, resource_name, shown,
@@ -51,7 +52,10 @@ fn limit_item(limit: &Field<'_>, kind: &str, errors: &mut Errors) {
     fn entries<'k>(list: &Field<'_>, keys: &mut BTreeSet<&'k str>, kind: &str, errors: &mut Errors, names: &[&'k str]) {
         for name in names {
             let entry = list.key(name);
-            if matches!(kind, "Pod" | "Container") {
+            if is_limit_only(name) && errors.enabled(Change::LimitOnlyResources) {
+                let detail = format!("{name} may only be specified in pod and container limits, not in a LimitRange");
+                entry.forbidden(detail, errors);
+            } else if matches!(kind, "Pod" | "Container") {
                 container_resource_name(&entry, name, errors);
             } else {
                 resource_name(&entry, name, errors);
