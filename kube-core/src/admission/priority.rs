@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use apimachinery::{
     Value,
-    compatibility::Change,
     meta::{refusal::RefusalCause, status::Status},
     object,
 };
@@ -144,8 +143,7 @@ impl Priority {
             return Err(a.forbidden(group, why));
         }
         group.set(&["spec", "priority"], priority);
-        let features = &self.classes.settings().features;
-        if features.enabled(FeatureGate::PodGroupPreemptionPolicy) || features.enabled(Change::GroupPreemptionPolicy) {
+        if self.classes.settings().features.enabled(FeatureGate::PodGroupPreemptionPolicy) {
             set_preemption_policy(a, group, class.as_ref(), noun)?;
         }
         Ok(())

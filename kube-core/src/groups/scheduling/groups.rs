@@ -21,20 +21,20 @@ pub(super) const V1ALPHA2_GROUPS: Rules =
         .status_update(|_, new, old| restore_metadata(new, old))
         .validate_status(status);
 
-/// The change that ends the gate PodGroupPreemptionPolicy, and makes its field part of every group.
-pub(super) const UNGATED_PREEMPTION: Feature = Feature::Change(Change::GroupPreemptionPolicy);
+/// The change that removes [`PREEMPTION_DEFAULT`], so that a group's priority class can decide.
+const NO_PREEMPTION_DEFAULT: Feature = Feature::Change(Change::GroupPreemptionPolicy);
 
-/// The default that a group has under the gate.
+/// The default that a group has under the gate PodGroupPreemptionPolicy.
 const PREEMPTION_DEFAULT: &[FeatureRules] = &[FeatureRules::defaults(FeatureGate::PodGroupPreemptionPolicy, |group| {
     within(group, "spec", |spec| pointer(spec, "preemptionPolicy", "PreemptLowerPriority"));
 })];
 
 /// Rules for composite pod groups.
 pub(super) const COMPOSITE_GROUPS: Rules =
-    COMPOSITES.features(PREEMPTION_DEFAULT).when(UNGATED_PREEMPTION, &COMPOSITES);
+    COMPOSITES.features(PREEMPTION_DEFAULT).when(NO_PREEMPTION_DEFAULT, &COMPOSITES);
 
 /// Rules for pod groups.
-pub(super) const GROUPS: Rules = LEAVES.features(PREEMPTION_DEFAULT).when(UNGATED_PREEMPTION, &LEAVES);
+pub(super) const GROUPS: Rules = LEAVES.features(PREEMPTION_DEFAULT).when(NO_PREEMPTION_DEFAULT, &LEAVES);
 
 const COMPOSITES: Rules = Rules::STATUS
     .conditional()

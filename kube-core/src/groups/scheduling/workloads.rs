@@ -8,7 +8,7 @@ use registry::{
     printer::{AGE, NAME, Table, age, items, name},
 };
 
-use super::groups::{UNGATED_PREEMPTION, disruption_mode, is_disrupted_whole, is_gang};
+use super::groups::{disruption_mode, is_disrupted_whole, is_gang};
 use crate::{
     defaults::{each, within},
     strategy::{FeatureRules, Rules},
@@ -21,13 +21,11 @@ const COMPOSITES: &str = "compositePodGroupTemplates";
 const MAX_DEPTH: usize = 5;
 
 /// Rules for workloads. The table of gated fields cannot follow a recursive type.
-pub(super) const RULES: Rules = UNGATED.features(&[PREEMPTION, CLAIMS]).when(UNGATED_PREEMPTION, &UNGATED);
-
-const UNGATED: Rules = Rules::PLAIN
+pub(super) const RULES: Rules = Rules::PLAIN
     .conditional()
     .validate(|_, workload, errors| validate(workload, WorkloadWrite::Create, errors))
     .validate_update(|_, workload, _, errors| validate(workload, WorkloadWrite::Update, errors))
-    .features(&[CLAIMS]);
+    .features(&[PREEMPTION, CLAIMS]);
 
 const PREEMPTION: FeatureRules = FeatureRules {
     gate: FeatureGate::PodGroupPreemptionPolicy,
