@@ -101,7 +101,7 @@ mod tests {
 
     #[test]
     fn paths_are_cleaned() {
-        for (path, expect) in [("", "/"), ("/a/", "/a"), ("//a/./b/../c d", "/a/c%20d")] {
+        for (path, expect) in [("", "/"), ("/a/", "/a"), ("//a/./b/../c d", "/a/c%20d"), ("/a%2Fb%3F", "/a%2Fb%3F")] {
             let target = WebhookTarget::Url(format!("https://h:1{path}").into());
             assert_eq!(target.origin_and_path(), ("https://h:1".to_owned(), expect.to_owned()));
         }
