@@ -9,7 +9,7 @@ use crate::flags::FLAGS;
 
 const SNI: &str = "tls-sni-cert-key";
 /// The flags that name a file for the server to read, beside those that end in `file`.
-const OTHER_INPUTS: [&str; 7] = [
+const OTHER_INPUTS: [&str; 8] = [
     ENCRYPTION,
     "allow-metric-labels-manifest",
     "authentication-config",
@@ -17,6 +17,7 @@ const OTHER_INPUTS: [&str; 7] = [
     "kubelet-certificate-authority",
     "kubelet-client-certificate",
     "kubelet-client-key",
+    "storage-compression-config",
 ];
 /// The flags that name a directory, a socket or a file to write.
 const PLACES: [&str; 7] = [
