@@ -160,13 +160,17 @@ impl Sensitive {
 
     /// Returns whether an entry of a rule's `resources` includes this resource.
     fn is_in(&self, entry: &Value) -> bool {
-        let matches = |pattern: &str| match pattern.split_once('/') {
+        [self.group, "*"].contains(&entry.str_at(&["group"]).unwrap_or_default())
+            && (items(entry, &["resources"]).is_empty() || names(entry, "resources").any(|name| self.matches(name)))
+    }
+
+    /// Returns whether a pattern, such as `secrets` or `*/token`, matches this resource in its own group.
+    fn matches(&self, pattern: &str) -> bool {
+        match pattern.split_once('/') {
             None => pattern == "*" || (pattern == self.resource && self.subresource.is_none()),
             Some((resource, "*")) => resource == self.resource,
             Some((resource, below)) => [self.resource, "*"].contains(&resource) && self.subresource == Some(below),
-        };
-        [self.group, "*"].contains(&entry.str_at(&["group"]).unwrap_or_default())
-            && (items(entry, &["resources"]).is_empty() || names(entry, "resources").any(matches))
+        }
     }
 
     /// Finds an entry that was meant to include this resource. Returns its field in the rule, and the cause.
@@ -204,7 +208,8 @@ impl Sensitive {
         // The group of a custom resource has a dot.
         let may_be_custom = group.contains('.') && !is_like_group && !known.has_group(group);
         let resource = name.split('/').next().unwrap_or_default();
-        let is_another_resource = resource != self.resource && known.has(group, resource);
+        let is_another_resource = (resource != self.resource && known.has(group, resource))
+            || SENSITIVE.iter().any(|other| other.group == group && other.matches(name));
 
         // As in `v1/secrets`, `secrets.v1` or `secrets, configmaps`.
         let has_part_like = |wanted| name.split(['/', '.', ',', ' ']).any(|part| nearest(part, [wanted]).is_some());

@@ -274,6 +274,7 @@ fn audit_rules_keep_tokens_out_and_requests_in() {
         (json!([protect("", "tokenreviews")[0], {"level": "Request", "verbs": ["delete"]}]), None),
         (json!([protect("", "tokenreviews")[0], {"level": "Request", "namespaces": ["a"]}]), None),
         (protect("", "serviceaccounts/token"), None),
+        (protect("", "*/token"), None),
         (protect("", "serviceaccounts"), None),
         (protect("", "secrets/*"), None),
         (protect("external-secrets.io", "secretstores"), None),
