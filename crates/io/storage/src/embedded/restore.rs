@@ -18,7 +18,7 @@ use super::{
     snapshot::{Row, Saved, Tables, check_prefix, warn_of_damage},
     writer::Writer,
 };
-use crate::{Error, growth::Demand};
+use crate::{Error, compressed::unpacked_size, growth::Demand};
 
 /// The number of keys that a restore changed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -131,8 +131,8 @@ impl Shared {
     /// Returns the memory that the caches take for a restored value, in bytes. What it replaces frees nothing in time,
     /// since a cache decodes the whole commit before it drops an object.
     fn memory_to_deliver(&self, key: &str, value: &[u8]) -> u64 {
-        let bytes = value.len() as u64;
-        // Any other value is first decrypted into a copy, or grows as it is converted to JSON.
+        let bytes = unpacked_size(value) as u64;
+        // Any other value is first decrypted or unpacked into a copy, or grows as it is converted to JSON.
         let converted = if value.starts_with(b"{") { 0 } else { bytes };
         self.room.memory.estimator.memory_of(key, Size { keys: 1, bytes }) + converted
     }
