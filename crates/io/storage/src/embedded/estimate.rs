@@ -2,6 +2,9 @@
 //!
 //! Compression depends on an object's neighbors and on the order of the writes, so an update or a start can lose it.
 //! The estimate depends only on what is stored.
+//!
+//! A value that upstream has stored [compressed](crate::compressed) counts at its unpacked size from when it is written or
+//! first listed. If it is encrypted too, the store cannot tell that size.
 
 use std::sync::Arc;
 
@@ -15,7 +18,7 @@ const SCHEMA_FACTOR: u64 = 12;
 /// The memory of the resource that a schema defines, without its objects.
 const SCHEMA_OVERHEAD: u64 = 128 << 10;
 
-/// Tells the memory of an object from its key and its stored size.
+/// Tells the memory of an object from its key and its size.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct MemoryEstimator {
     /// See [`EmbeddedOptions::schema_prefix`](super::EmbeddedOptions::schema_prefix).
@@ -31,5 +34,43 @@ impl MemoryEstimator {
             // The allocator rounds sizes up.
             size.bytes + size.bytes / 5 + size.keys * OBJECT_OVERHEAD
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+
+    use crate::{
+        Expect, Range, Store as _,
+        compressed::tests::pack,
+        embedded::{Embedded, EmbeddedOptions},
+    };
+
+    #[tokio::test]
+    async fn compressed_values_count_unpacked() {
+        let dir = tempfile::tempdir().unwrap();
+        let open = || Embedded::open(&dir.path().join("data"), EmbeddedOptions::default()).unwrap();
+        let estimate = |store: &Embedded| store.shared.index().estimated_memory;
+        let plain = Bytes::from(vec![b'{'; 100_000]);
+
+        let store = open();
+        let first = store.put("/a", plain.clone(), Expect::Absent, None).await.unwrap();
+        let expected = estimate(&store);
+        let second = store.put("/a", pack(&plain).into(), Expect::Revision(first), None).await.unwrap();
+        assert_eq!(estimate(&store), expected);
+        store.close().await;
+        drop(store);
+
+        let store = open();
+        for _ in 0..2 {
+            store.range(Range { prefix: "/".into(), ..Range::default() }).await.unwrap();
+            assert_eq!(estimate(&store), expected);
+        }
+
+        // Neither the deleted value nor a list of the past leaves anything in the estimate.
+        store.delete("/a", second).await.unwrap();
+        store.range(Range { prefix: "/".into(), at: Some(second), ..Range::default() }).await.unwrap();
+        assert_eq!(estimate(&store), 0);
     }
 }

@@ -12,6 +12,7 @@ pub(crate) use crate::key_groups::Size;
 use crate::{
     Error, Revision,
     api::beyond,
+    compressed::unpacked_size,
     key_groups::{GroupOf, KeyGroups},
     usage::STORE_HISTORY,
 };
@@ -43,6 +44,8 @@ struct Versions {
     older: Vec<Version>,
     /// The bytes of the last version's record and value, or 0 if it is a deletion.
     bytes: u32,
+    /// The bytes that unpacking adds to that value, once [`Index::count_unpacked`] has seen it.
+    inflation: u32,
 }
 
 impl Size {
@@ -134,8 +137,9 @@ impl Index {
         match known {
             Some(versions) => {
                 self.current.remove(versions.size());
-                self.estimated_memory -= self.estimator.memory_of(&key, versions.size());
+                self.estimated_memory -= self.estimator.memory_of(&key, versions.unpacked_size());
                 versions.bytes = bytes;
+                versions.inflation = 0;
                 let before = std::mem::replace(&mut versions.last, last);
                 // Most keys have one earlier version at a time, and a vector would make room for four.
                 versions.older.reserve_exact(usize::from(versions.older.is_empty()));
@@ -143,13 +147,23 @@ impl Index {
                 self.garbage.push_back(Garbage::new(revision, before.revision, key.clone()));
             }
             None => {
-                self.keys.insert(key.clone(), Versions { last, older: Vec::new(), bytes });
+                self.keys.insert(key.clone(), Versions { last, older: Vec::new(), bytes, inflation: 0 });
             }
         }
         if record.delete {
             // The tombstone itself is garbage once its revision can no longer be watched.
             self.garbage.push_back(Garbage::new(revision + 1, revision, key));
         }
+    }
+
+    /// Makes the memory estimate count a compressed value at its unpacked size, if it is still the key's current one.
+    pub(crate) fn count_unpacked(&mut self, key: &str, revision: Revision, value: &[u8]) {
+        let Some(versions) = self.keys.get_mut(key).filter(|versions| versions.last.revision == revision) else {
+            return;
+        };
+        self.estimated_memory -= self.estimator.memory_of(key, versions.unpacked_size());
+        versions.inflation = u32::try_from(unpacked_size(value) - value.len()).unwrap_or(u32::MAX);
+        self.estimated_memory += self.estimator.memory_of(key, versions.unpacked_size());
     }
 
     /// Returns the key's current version.
@@ -187,7 +201,8 @@ impl Index {
 
     /// Estimates the memory of all keys anew, and of later writes, in this way.
     pub(crate) fn set_estimator(&mut self, estimator: MemoryEstimator) {
-        self.estimated_memory = self.keys.iter().map(|(key, versions)| estimator.memory_of(key, versions.size())).sum();
+        self.estimated_memory =
+            self.keys.iter().map(|(key, versions)| estimator.memory_of(key, versions.unpacked_size())).sum();
         self.estimator = estimator;
     }
 
@@ -345,6 +360,10 @@ fn is_roomy(used: usize, room: usize) -> bool {
 impl Versions {
     fn size(&self) -> Size {
         Size { keys: self.last.exists().into(), bytes: self.bytes.into() }
+    }
+
+    fn unpacked_size(&self) -> Size {
+        Size { bytes: u64::from(self.bytes) + u64::from(self.inflation), ..self.size() }
     }
 
     fn at(&self, at: Revision) -> Option<Version> {

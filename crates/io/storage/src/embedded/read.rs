@@ -14,7 +14,7 @@ use super::{
     index::{Index, IndexedKey},
     memtable::{Entry, Memtable},
 };
-use crate::{Error, Event, KeyValue, Range, RangeResult, Revision};
+use crate::{Error, Event, KeyValue, Range, RangeResult, Revision, compressed::is_compressed};
 
 /// A point-in-time view of all values.
 pub(crate) struct View {
@@ -73,12 +73,32 @@ impl Shared {
 
     /// Reads a range.
     pub(crate) fn range(&self, range: &Range) -> Result<RangeResult, Error> {
-        self.serving(|damage| self.range_once(range, None, damage)).map_err(of_read)
+        let found = self.serving(|damage| self.range_once(range, None, damage)).map_err(of_read)?;
+        self.count_unpacked(&found.items);
+        Ok(found)
     }
 
     /// Reads a range, up to the value that reaches `max_bytes`.
     pub(crate) fn range_within(&self, range: &Range, max_bytes: usize) -> Result<RangeResult, Error> {
-        self.serving(|damage| self.range_once(range, Some(max_bytes), damage)).map_err(of_read)
+        let found = self.serving(|damage| self.range_once(range, Some(max_bytes), damage)).map_err(of_read)?;
+        self.count_unpacked(&found.items);
+        Ok(found)
+    }
+
+    /// Corrects the memory estimate for the compressed values of a list. A start builds the index without reading any
+    /// value, so the store learns their unpacked sizes when the caches load.
+    fn count_unpacked(&self, listed: &[KeyValue]) {
+        let mut compressed = listed.iter().filter(|item| is_compressed(&item.value)).peekable();
+        if compressed.peek().is_none() {
+            return;
+        }
+
+        let mut index = self.index_mut();
+        for item in compressed {
+            index.count_unpacked(&item.key, item.mod_revision, &item.value);
+        }
+        drop(index);
+        self.room.memory.forget();
     }
 
     /// Reads the changes that a watch has missed; see [`changes`]. Fails with [`Error::Compacted`] if they are gone.

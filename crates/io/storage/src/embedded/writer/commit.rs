@@ -8,6 +8,7 @@ use tokio::sync::oneshot;
 use super::Writer;
 use crate::{
     Error, Revision,
+    compressed::is_compressed,
     embedded::{
         batch::{Batch, Planned, Write},
         delivery::{Delivery, Reply},
@@ -175,6 +176,11 @@ impl Writer {
         let mut index = self.shared.index_mut();
         for planned in &batch.planned {
             index.apply(planned.revision, &planned.entry.record(), planned.entry.key.clone());
+            if let Some((value, _)) = &planned.entry.value
+                && is_compressed(value)
+            {
+                index.count_unpacked(&planned.entry.key, planned.revision, value);
+            }
         }
         let revision = index.revision;
         drop(index);
