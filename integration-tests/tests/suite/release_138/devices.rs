@@ -183,12 +183,12 @@ fn each_release_has_its_own_rules() {
 
         server.made(CLAIMS, named("c", capacity_claim("memory")));
         let result = json!({"request": "r", "driver": "gpu.test", "pool": "p", "device": "d"});
-        for (member, value, refusal) in [
-            ("consumedCapacity", json!({"a-b": "1"}), "consumedCapacity: Invalid value"),
-            ("tolerations", json!([{"operator": "Exists", "value": "v"}]), "must be empty for operator"),
+        for (member, value, refusals) in [
+            ("consumedCapacity", json!({"a-b": "1"}), ["", "consumedCapacity: Invalid value"]),
+            ("tolerations", json!([{"operator": "Exists", "value": "v"}]), ["must be empty for operator"; 2]),
         ] {
             let status = json!({"allocation": {"devices": {"results": [with(result.clone(), member, value)]}}});
-            update(&format!("{CLAIMS}/c/status?dryRun=All"), json!({"status": status}), ["", refusal]);
+            update(&format!("{CLAIMS}/c/status?dryRun=All"), json!({"status": status}), refusals);
         }
 
         server.made(POOL_REQUESTS, named("r", json!({"driver": "gpu.test"})));

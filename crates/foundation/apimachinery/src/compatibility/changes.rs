@@ -136,7 +136,7 @@ changes! {
     ToleratedDeviceCapacity: 37, // a device's unchanged capacity is not validated again
     ToleratedDeviceLists: 38, // a slice's devices and counters are validated as a whole, and only if they change
     ValidatedCapacityNames: 38, // in requests, allocations and mappings
-    ValidatedResultTolerations: 38, // the tolerations in a claim's allocation
+    ValidatedResultTolerations: 37, // the tolerations in a claim's allocation
     WaitingForPools: 38, // a ResourcePoolStatusRequest's status can be provisional
 
     // The rules of other groups, and their controllers.
