@@ -149,8 +149,7 @@ def definition(declared: Type) -> Facts:
     if name_of(declared) in SPECIAL:
         return dict(SPECIAL[name_of(declared)])
     facts: Facts = {"fields": {name: member(owner, field) for name, owner, field in members(declared)}}
-    if "atomic" in merging(declared.markers):
-        facts["atomic"] = True
+    facts |= {map_type: True for map_type in ("atomic", "granular") if map_type in merging(declared.markers)}
     if found := list(unions(declared)):
         facts["unions"] = found
     return facts

@@ -8,7 +8,8 @@ A line of types.tsv is `name TAB group/version/kind,… TAB JSON`. Definitions c
 column. The JSON has these members:
 
   of a definition  fields, embedded (protobuf fields that hold inlined structs: name to [number, message]), atomic,
-                   unions, varies (it or a part of it differs between releases); type and format if it is not an object
+                   granular, unions, varies (it or a part of it differs between releases); type and format if it is not
+                   an object
   of a field       type and format, or ref, list or map; required, default, enum, listType, keys, patch, mergeKey,
                    atomic, granular, proto ([number, type]), pointer (zero and absent differ), keep (written when zero)
   of both          since and until: the minor versions that added and removed it. A definition with until 0 is in

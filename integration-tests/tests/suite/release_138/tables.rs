@@ -140,6 +140,7 @@ fn openapi_describes_new_and_renamed_types() {
         assert!(field["description"].is_string(), "{name}.{member}: {field}");
     }
     assert_eq!(definitions["io.k8s.api.events.v1.EventSeries"]["x-kubernetes-map-type"], "atomic");
+    assert_eq!(definitions["io.k8s.api.lifecycle.v1alpha1.ResponderStatus"]["x-kubernetes-map-type"], "granular");
     assert!(definitions.get("io.k8s.api.scheduling.v1alpha3.WorkloadPodGroupSchedulingPolicy").is_none());
 }
 

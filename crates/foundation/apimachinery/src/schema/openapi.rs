@@ -129,8 +129,8 @@ pub fn definition(id: TypeId, telling: impl Into<Telling>, prose: Prose<'_>) -> 
             if !required.is_empty() {
                 out.insert("required", required.iter().map(|f| Value::from(&f.name)).collect::<Value>());
             }
-            if schema.atomic {
-                out.insert("x-kubernetes-map-type", "atomic");
+            if let Some(map_type) = map_type(schema) {
+                out.insert("x-kubernetes-map-type", map_type);
             }
             if let Some(unions) = &object.unions {
                 out.insert("x-kubernetes-unions", unions.clone());
@@ -195,8 +195,7 @@ fn field(field: &Field, telling: Telling, prose: Option<Str>) -> Value {
     if let Some(list_type) = list_type {
         out.push(("x-kubernetes-list-type".into(), list_type.into()));
     }
-    if is_map && (schema.atomic || schema.granular) {
-        let map_type = if schema.atomic { "atomic" } else { "granular" };
+    if is_map && let Some(map_type) = map_type(schema) {
         out.push(("x-kubernetes-map-type".into(), map_type.into()));
     }
     if let Some(patch) = schema.patch.as_deref() {
@@ -208,6 +207,11 @@ fn field(field: &Field, telling: Telling, prose: Option<Str>) -> Value {
         return wrapped.as_array().and_then(<[Value]>::first).cloned().unwrap_or_default(); // it has no siblings
     }
     Value::Object(Map::from_entries(out))
+}
+
+/// Returns the `x-kubernetes-map-type` of a struct or a map, if it declares one.
+fn map_type(schema: &Schema) -> Option<&'static str> {
+    if schema.atomic { Some("atomic") } else { schema.granular.then_some("granular") }
 }
 
 fn patch_members(patch: &PatchStrategy) -> Vec<(Str, Value)> {

@@ -141,7 +141,11 @@ pub(super) fn schema(id: TypeId, name: &str, json: &str, release: Option<u32>) -
         go_type: None,
         unions: whole.get("unions").cloned(),
     };
-    Schema { atomic: flag(whole, &["atomic"]), ..Schema::of(Shape::Object(Arc::new(object))) }
+    Schema {
+        atomic: flag(whole, &["atomic"]),
+        granular: flag(whole, &["granular"]),
+        ..Schema::of(Shape::Object(Arc::new(object)))
+    }
 }
 
 fn is_collection(facts: &Value) -> bool {
