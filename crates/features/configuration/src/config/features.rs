@@ -5,7 +5,7 @@ use std::{cell::LazyCell, collections::BTreeMap};
 use apimachinery::{config::nearest, go_text::quote, meta::GroupVersionResource};
 use flags::Parsed;
 use registry::{
-    features::{GateState, Versions},
+    features::{GateState, Minor, Versions},
     resource::{Emulation, Enablement, Resource},
 };
 
@@ -19,10 +19,18 @@ pub(super) fn gates(flags: &Parsed, versions: Versions, findings: &mut Findings)
         flags.map("feature-gates").into_iter().map(|(name, value)| (name, is_true(value))).collect();
     let state = GateState::new(versions, &wanted).unwrap_or_else(|why| {
         why.iter().for_each(|why| findings.error(why.to_string()));
-        GateState::default()
+        GateState::unset(versions)
     });
     for gate in state.unimplemented() {
         findings.error(format!("cannot set feature gate {gate} to true, this server does not implement the feature"));
+    }
+
+    let version = Minor(versions.emulated);
+    for gate in state.removed() {
+        findings.warn(format!("--feature-gates: {gate} no longer exists in {version}, so the setting can be removed"));
+    }
+    for gate in state.locked() {
+        findings.warn(format!("--feature-gates: {gate} is locked in {version}, so the setting can be removed"));
     }
     state
 }

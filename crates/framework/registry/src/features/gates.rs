@@ -455,7 +455,7 @@ gates! {
     WorkloadWithJob: [(36, Alpha, Off), (38, Beta, Off)],
 }
 
-/// Gates, with the release that removed them. From then on they cannot be set, and keep their last default.
+/// Gates, with the release that removed them. From then on they keep their last default, and take no other value.
 static REMOVED: &[(FeatureGate, u32)] = &[
     (FeatureGate::AnonymousAuthConfigurableEndpoints, 37),
     (FeatureGate::AnyVolumeDataSource, 37),

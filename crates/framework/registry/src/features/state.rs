@@ -13,7 +13,7 @@ use super::{
     versions::{Minor, Versions},
 };
 
-/// An invalid gate setting. Displays upstream's message.
+/// An invalid gate setting. Displays upstream's message, except for a removed gate.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum GateError {
     /// No gate has this name.
@@ -35,6 +35,14 @@ pub enum GateError {
     /// The gate is locked.
     #[error("cannot set feature gate {gate} to {value}, feature is locked to {}", !.value)]
     Locked {
+        /// The gate.
+        gate: &'static str,
+        /// The requested value.
+        value: bool,
+    },
+    /// The gate was removed, and its feature is not as requested. Differs: upstream refuses both values as unknown.
+    #[error("cannot set feature gate {gate} to {value}, the gate was removed and its final value is {}", !.value)]
+    Removed {
         /// The gate.
         gate: &'static str,
         /// The requested value.
@@ -66,7 +74,7 @@ impl GateState {
         let mut wrong = Vec::new();
         let mut set = BTreeMap::new();
         for (name, value) in wanted {
-            let gate = gates::find(name).filter(|gate| gate.is_in(versions.binary()));
+            let gate = gates::find(name).filter(|gate| gate.at(versions.binary()).is_some());
             match gate.map(|gate| (gate.name, refusal(gate, *value, versions))) {
                 None => wrong.push(GateError::Unknown(name.clone())),
                 Some((_, Some(why))) => wrong.push(why),
@@ -76,6 +84,10 @@ impl GateState {
             }
         }
         let state = GateState { versions, set };
+        // A merged gate's final value depends on the other settings.
+        let contradicted =
+            state.settings().filter(|(gate, value)| state.is_removed(gate) && state.is_wanted(gate) != *value);
+        wrong.extend(contradicted.map(|(gate, value)| GateError::Removed { gate: gate.name, value }));
         if wrong.is_empty() {
             wrong = state.unmet_dependencies();
         }
@@ -83,13 +95,34 @@ impl GateState {
     }
 
     /// Returns a version's defaults.
-    pub(super) fn unset(versions: Versions) -> Self {
+    pub fn unset(versions: Versions) -> Self {
         GateState { versions, set: BTreeMap::new() }
     }
 
     /// Returns the gates that were enabled by name, and whose features this server lacks.
     pub fn unimplemented(&self) -> Vec<&'static str> {
         self.set.iter().filter(|(name, on)| **on && self.is_unimplemented(name)).map(|(name, _)| *name).collect()
+    }
+
+    /// Returns the gates that were set although they are removed. Each has its final value.
+    pub fn removed(&self) -> Vec<&'static str> {
+        self.settings().filter(|(gate, _)| self.is_removed(gate)).map(|(gate, _)| gate.name).collect()
+    }
+
+    /// Returns the gates that were set although they are locked. Each has its final value.
+    pub fn locked(&self) -> Vec<&'static str> {
+        let locked = self.known().filter(|(gate, spec, _)| spec.locked && self.set.contains_key(gate.name));
+        locked.map(|(gate, ..)| gate.name).collect()
+    }
+
+    /// Returns the gates that were set by name, with their values.
+    fn settings(&self) -> impl Iterator<Item = (&'static Gate, bool)> {
+        self.set.iter().filter_map(|(name, value)| Some((gates::find(name)?, *value)))
+    }
+
+    /// Returns whether the release has removed a gate that was set.
+    fn is_removed(&self, gate: &Gate) -> bool {
+        !gate.is_in(self.versions.binary())
     }
 
     /// Returns whether this server lacks a gate's feature in the emulated version.
@@ -165,10 +198,11 @@ fn is_group(gate: &Gate) -> bool {
     gate.name == FeatureGate::AllAlpha.name() || gate.name == FeatureGate::AllBeta.name()
 }
 
-/// Returns why a gate cannot be set to this value.
+/// Returns why a gate cannot be set to this value. A removed gate is judged later, together with the other settings.
 fn refusal(gate: &Gate, value: bool, versions: Versions) -> Option<GateError> {
     match gate.at(versions.emulated) {
         None => Some(GateError::Newer { gate: gate.name, value, versions }),
+        Some(_) if !gate.is_in(versions.binary()) => None,
         Some(spec) if spec.locked && value != spec.default => Some(GateError::Locked { gate: gate.name, value }),
         Some(_) => None,
     }

@@ -177,7 +177,7 @@ fn features_are_as_they_were_in_the_emulated_version() {
 fn each_release_has_its_own_gates() {
     let is_on =
         |minor: u32, set: &[(&str, bool)], name: &str| state(minor, set).expect("may be set").enabled(named(name));
-    for (minor, name) in [(36, "H2CContainerProbe"), (37, "SidecarContainers"), (37, "CSINodeStatus")] {
+    for (minor, name) in [(36, "H2CContainerProbe"), (37, "CSINodeStatus")] {
         assert_eq!(state(minor, &[(name, true)]).err(), Some(vec![format!("unrecognized feature gate: {name}")]));
         assert!(state(minor, &[]).expect("is valid").known().all(|(gate, ..)| gate.name != name));
     }
@@ -187,6 +187,26 @@ fn each_release_has_its_own_gates() {
     assert!(!is_on(36, &[("AllAlpha", true)], "H2CContainerProbe"));
     assert!(!is_on(37, &[], "DRAFractionalCapacityRange"));
     assert_eq!([33, 36, 37, 38].map(|minor| Features::of_release(minor).release()), [36, 36, 37, 38]);
+}
+
+#[test]
+fn removed_gates_take_only_their_final_value() {
+    for (minor, gate, workloads, last) in [
+        (37, "SidecarContainers", false, true),
+        (37, "PreventStaticPodAPIReferences", false, true),
+        (38, "WindowsHostNetwork", false, false),
+        (38, "GangScheduling", false, false),
+        (38, "GangScheduling", true, true),
+    ] {
+        let set = |value: bool| state(minor, &[(gate, value), ("GenericWorkload", workloads)]);
+        let accepted = set(last).expect("is the final value");
+        assert_eq!((accepted.removed(), accepted.enabled(named(gate))), (vec![gate], last));
+        assert!(accepted.known().all(|(known, ..)| known.name != gate), "{gate}");
+
+        let refusal =
+            format!("cannot set feature gate {gate} to {}, the gate was removed and its final value is {last}", !last);
+        assert_eq!(set(!last).err(), Some(vec![refusal]));
+    }
 }
 
 #[test]
