@@ -11,7 +11,7 @@ use registry::resource::Resource;
 
 /// Reads a file. The error is Go's: `open PATH: no such file or directory`.
 pub fn read(path: &Path) -> Result<Vec<u8>, String> {
-    std::fs::read(path).map_err(|error| format!("open {}: {}", path.display(), plain_io_error(&error).to_lowercase()))
+    reload::read(path).map_err(|error| format!("open {}: {}", path.display(), plain_io_error(&error).to_lowercase()))
 }
 
 /// Logs warnings about a file.

@@ -15,12 +15,14 @@
 
 mod hash;
 mod in_use;
+mod pipes;
 mod poll;
 mod state;
 mod watched;
 
 pub use hash::hash;
 pub use in_use::{InUse, accepted};
+pub use pipes::read;
 pub use poll::{Stamp, Subscription, on_change};
 pub use state::ReloadState;
 pub use watched::{LoadError, Watched, is_rereadable};

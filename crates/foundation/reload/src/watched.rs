@@ -118,7 +118,7 @@ fn accept(paths: &[PathBuf], contents: &[Vec<u8>]) {
 }
 
 fn read<E>(path: &Path) -> Result<Vec<u8>, LoadError<E>> {
-    std::fs::read(path).map_err(|error| LoadError::Read { path: path.to_owned(), error })
+    crate::read(path).map_err(|error| LoadError::Read { path: path.to_owned(), error })
 }
 
 fn reread<E>(paths: &[PathBuf], contents: &[Vec<u8>]) -> Result<Vec<Vec<u8>>, LoadError<E>> {

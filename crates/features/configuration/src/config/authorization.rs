@@ -74,7 +74,7 @@ impl Authorization {
                  defined",
             );
         }
-        let content = std::fs::read(&path).unwrap_or_default(); // open errors are already reported
+        let content = reload::read(&path).unwrap_or_default(); // open errors are already reported
         generic_server::config_files::warn_of_skipped(&path, &content);
         let rules = AuthorizationRules { selectors, ..AuthorizationRules::default() };
         let authorizers = config::read(&content, &rules).unwrap_or_else(|why| {

@@ -146,7 +146,7 @@ fn of_flags(flags: &Parsed, findings: &mut Findings) -> IdentityProviders {
         true => Mapping::default(),
         false => Mapping { claim: groups, prefix: Some(text("oidc-groups-prefix")), ..Mapping::default() },
     };
-    let authority = findings.file(flags, "oidc-ca-file").and_then(|path| std::fs::read(path).ok());
+    let authority = findings.file(flags, "oidc-ca-file").and_then(|path| reload::read(&path).ok());
     let required = flags.map("oidc-required-claim").into_iter().map(|(claim, value)| ClaimValidationRule {
         claim: claim.into(),
         required_value: value.into(),
