@@ -101,7 +101,7 @@ pub use self::{
     shipping::LogEntry,
     snapshot::{
         Fork, History, Log, LogVisitor, PastWrite, SNAPSHOT_FORM, Salvaged, Snapshot, append_log, holds_store,
-        roll_back, roll_forward, salvage_snapshot, scan_snapshot, start_from, verify, write_times,
+        roll_back, roll_forward, salvage_snapshot, scan_snapshot, start_from, value_in_snapshot, verify, write_times,
     },
     times::{Difference, Differences},
     transfer::Import,
@@ -141,6 +141,8 @@ pub struct EmbeddedOptions {
     pub from_snapshot: Option<PathBuf>,
     /// The prefix of the caller's keys. A snapshot whose keys all lie outside it is neither started from nor restored.
     pub key_prefix: String,
+    /// A key that describes the running server, and which [`restore_into`] therefore leaves as it is.
+    pub unrestored_key: Option<String>,
     /// The file system holding the store. Tests use it to inject disk failures.
     pub files: Arc<dyn FileSystem>,
     /// Measures the process, if it caches every value. The store then refuses to outgrow the memory limit.
@@ -163,6 +165,7 @@ impl Default for EmbeddedOptions {
             history: Duration::ZERO,
             from_snapshot: None,
             key_prefix: String::new(),
+            unrestored_key: None,
             files: Arc::new(LocalFiles),
             memory: None,
             schema_prefix: None,

@@ -86,12 +86,14 @@ impl Writer {
             (index.all(), index.revision)
         };
         let mut unwanted: BTreeMap<_, _> = current.into_iter().map(|found| (found.key.clone(), found)).collect();
+        let is_unrestored = |key: &str| self.shared.options.unrestored_key.as_deref() == Some(key);
+        unwanted.retain(|key, _| !is_unrestored(key));
         let (tables, now) = (Tables::open(self.shared.begin_read()?)?, self.shared.clock.now());
         let deadline = |row: &Row<'_>| row.record.lifetime.map(|lifetime| lifetime.as_of(now).deadline());
         let (mut entries, mut damaged) = (Vec::new(), Vec::new());
         let mut to_deliver = 0;
         content.each(|key, wanted| {
-            if deadline(&wanted).is_some_and(|deadline| deadline <= now) {
+            if is_unrestored(&key) || deadline(&wanted).is_some_and(|deadline| deadline <= now) {
                 return Ok(true);
             }
             damaged.extend(wanted.value.is_none().then(|| key.clone()));

@@ -30,7 +30,7 @@ use self::{
 pub use self::{
     history::{History, PastWrite},
     point_in_time::{Log, LogVisitor, append_log, roll_back, roll_forward, write_times},
-    saved::{Salvaged, salvage_snapshot, scan_snapshot, verify},
+    saved::{Salvaged, salvage_snapshot, scan_snapshot, value_in_snapshot, verify},
     start::{holds_store, start_from},
     trailer::NEWEST as SNAPSHOT_FORM,
 };

@@ -41,6 +41,18 @@ pub fn verify(snapshot: &Path) -> Result<(), Error> {
     Saved::verified(snapshot).map(drop)
 }
 
+/// Verifies a file like [`verify`], and returns a key's current value in it. A damaged value is empty. Blocks.
+pub fn value_in_snapshot(snapshot: &Path, key: &str) -> Result<Option<Bytes>, Error> {
+    let mut found = None;
+    Saved::verified(snapshot)?.content()?.each(|current, row| {
+        if *current == *key {
+            found = Some(Bytes::copy_from_slice(row.value.unwrap_or_default()));
+        }
+        Ok(found.is_none())
+    })?;
+    Ok(found)
+}
+
 /// What [`salvage_snapshot`] found.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Salvaged {
