@@ -4,7 +4,7 @@ use std::{io::Write as _, net::TcpListener};
 
 use anyhow::{Context as _, Result};
 use assembly::{
-    chain::Environment,
+    chain::{Environment, stores::StoppedWaiting},
     instance::{self, Instance},
 };
 use configuration::{
@@ -33,7 +33,7 @@ pub(crate) fn server(flags: &Parsed, added: Option<&AddedFlags>) -> Result<()> {
     #[cfg(feature = "jemalloc")]
     platform::memory::dedicate(generic_server::metrics::allocated_bytes);
     let environment = Environment { socket, ..Environment::default() };
-    let ended = runtime()?.block_on(run(config, &environment));
+    let ended = runtime()?.block_on(run(flags, config, &environment));
     logging::finish();
     ended
 }
@@ -43,14 +43,20 @@ pub(crate) fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
     instance::runtime_builder().build()
 }
 
-async fn run(config: Config, environment: &Environment) -> Result<()> {
+async fn run(flags: &Parsed, config: Config, environment: &Environment) -> Result<()> {
     let lifecycle = Lifecycle::new(config.serving.shutdown.clone());
     lifecycle.listen_for_signals().context("cannot listen for signals")?;
-    let instance = Instance::launch(&config, &lifecycle, environment).await?;
+    let instance = match Instance::launch(flags, config, &lifecycle, environment).await {
+        Err(stopped) if stopped.is::<StoppedWaiting>() => {
+            tracing::info!("{stopped}");
+            return Ok(());
+        }
+        launched => launched?,
+    };
     if let Some(path) = &instance.kubeconfig {
         say(&format!("export KUBECONFIG={}", shell_word(path)));
     }
-    tracing::info!(version = config.version, port = instance.server.address().port(), "serving");
+    tracing::info!(version = instance.config.version, port = instance.server.address().port(), "serving");
     if instance.server.ready().await.is_ok() {
         notify("READY=1");
         say("ready");

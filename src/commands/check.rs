@@ -9,6 +9,7 @@ mod objects;
 mod quota;
 mod release;
 mod report;
+mod served_version;
 mod start;
 mod store;
 
@@ -50,7 +51,7 @@ pub(super) const COMMAND: Command = Command {
 
 /// Returns the errors that a start with these flags would meet before it opens the store.
 pub(super) fn start_errors(flags: &Parsed) -> Vec<String> {
-    let (config, mut errors) = Config::with_errors(flags);
+    let (config, mut errors) = Config::before_store(flags);
     errors.extend(PemFiles::read(flags).errors);
     if let Ok(runtime) = crate::run::runtime() {
         errors.extend(runtime.block_on(start::dry_run(&config)).0);
@@ -80,7 +81,8 @@ fn run(given: &Parsed) -> Result<()> {
     let extended = variable.map(|variable| variable.after(flags));
     let flags = extended.as_ref().unwrap_or(flags);
     flags.errors.iter().for_each(|error| report.error(error));
-    let (config, errors) = Config::with_errors(flags);
+    let runtime = crate::run::runtime()?;
+    let (config, errors) = runtime.block_on(served_version::configure(flags, &mut report));
     errors.into_iter().for_each(|error| report.error(error));
     config.warnings.iter().for_each(|warning| report.warning(warning));
     for flag in &config.without_effect {
@@ -89,7 +91,6 @@ fn run(given: &Parsed) -> Result<()> {
     let mut pem_files = PemFiles::read(flags);
     pem_files.errors.iter().chain(&std::mem::take(&mut pem_files.invalid)).for_each(|error| report.error(error));
 
-    let runtime = crate::run::runtime()?;
     let (opened, logged) = collect_warnings(|| {
         pem_files.warn();
         runtime.block_on(start::check(&config, flags, &mut report))
@@ -105,6 +106,7 @@ fn run(given: &Parsed) -> Result<()> {
     });
     let (config, mut report) = runtime.block_on(read)?;
     assembly::instance::end_runtime(runtime);
+    served_version::describe(&config, &mut report);
     if let Some(options) = comparison {
         return compare::run(options, config, &report);
     }

@@ -15,6 +15,7 @@ use super::ControlPlaneError;
 
 /// The configuration of a control plane, and its data directory unless the flags name one.
 pub(super) struct Settings {
+    pub(super) flags: Parsed,
     pub(super) config: Config,
     pub(super) directory: Option<TempDir>,
 }
@@ -40,7 +41,7 @@ impl Settings {
         if config.authentication.client_ca.is_some() {
             return Err(ControlPlaneError::NoAdministrator);
         }
-        Ok(Settings { config, directory })
+        Ok(Settings { flags, config, directory })
     }
 }
 

@@ -8,6 +8,7 @@ use assembly::{
     instance::{self, Instance},
 };
 use configuration::config::Config;
+use flags::Parsed;
 use generic_server::transport::Lifecycle;
 use manifests::Client;
 use pki::Cluster;
@@ -102,12 +103,12 @@ fn run(builder: Builder, signals: &Signals, ready: oneshot::Sender<Endpoint>) ->
     let scope = Scope::default();
     scope.enter();
     let contents = Contents { manifests: Manifests::read(&builder.sources)?, webhooks: builder.webhooks };
-    let Settings { config, directory } = Settings::new(builder.flags)?;
+    let Settings { flags, config, directory } = Settings::new(builder.flags)?;
     let environment = Environment { is_disposable: directory.is_some(), ..Environment::default() };
     let of_workers = scope.clone();
     let mut runtime = instance::runtime_builder();
     let runtime = runtime.worker_threads(WORKERS).on_thread_start(move || of_workers.enter()).build()?;
-    let outcome = runtime.block_on(serve(&config, &environment, contents, signals, ready));
+    let outcome = runtime.block_on(serve(&flags, config, &environment, contents, signals, ready));
     drop(runtime);
     environment.tables.clear();
     if !scope.wait_for_threads(THREADS_END_WITHIN) {
@@ -118,7 +119,8 @@ fn run(builder: Builder, signals: &Signals, ready: oneshot::Sender<Endpoint>) ->
 }
 
 async fn serve(
-    config: &Config,
+    flags: &Parsed,
+    config: Config,
     environment: &Environment,
     contents: Contents,
     signals: &Signals,
@@ -133,12 +135,12 @@ async fn serve(
         told.abort();
     });
     let Some(instance) =
-        lifecycle.requested().run_until_cancelled(Instance::launch(config, &lifecycle, environment)).await
+        lifecycle.requested().run_until_cancelled(Instance::launch(flags, config, &lifecycle, environment)).await
     else {
         return Ok(());
     };
     let instance = instance.map_err(ControlPlaneError::of_server)?;
-    let prepared = lifecycle.requested().run_until_cancelled(prepare(&instance, config, environment, contents)).await;
+    let prepared = lifecycle.requested().run_until_cancelled(prepare(&instance, environment, contents)).await;
     let failure = match prepared {
         Some(Ok(endpoint)) => {
             let _ = ready.send(endpoint); // a caller that has gone has also aborted the server
@@ -157,10 +159,10 @@ async fn serve(
 /// Waits until the server is ready, and installs the objects.
 async fn prepare(
     instance: &Instance,
-    config: &Config,
     environment: &Environment,
     Contents { mut manifests, webhooks }: Contents,
 ) -> Outcome<Endpoint> {
+    let config = &instance.config;
     instance.server.ready().await.map_err(|error| ControlPlaneError::Server(error.to_string()))?;
     let serving = webhooks.as_ref().map(|options| WebhookServing::new(options, &config.data_dir)).transpose()?;
     if let Some((serving, options)) = serving.as_ref().zip(webhooks.as_ref()) {

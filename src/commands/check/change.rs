@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 
 use configuration::{
-    config::{Config, collect_warnings, or_authorization_mode},
+    config::{Config, StoreVersion, collect_warnings, or_authorization_mode},
     record::Record,
 };
 use flags::Parsed;
@@ -83,7 +83,8 @@ pub(super) fn check(config: &Config, report: &mut Report) {
     report.note(format!(
         "The comparison with the last start covers flags and the files that they name, but no {left_out}."
     ));
-    let [Some(last), Some(next)] = [&last, &next].map(|record| Start::of(record, data_dir)) else {
+    let [Some(last), Some(next)] = [&last, &next].map(|record| Start::of(record, data_dir, config.versions.binary()))
+    else {
         return report.difference("the effects of changes were not checked, because a flag names a pipe or a device");
     };
     for (flag, source, consequence) in RELIED_ON.iter().filter(|(flag, ..)| !next.suits_all(flag)) {
@@ -109,14 +110,14 @@ struct Start {
 }
 
 impl Start {
-    /// Returns `None` if a file cannot be read a second time.
-    fn of(record: &Record, data_dir: &Path) -> Option<Self> {
+    /// Returns `None` if a file cannot be read a second time. `release` applies unless the flags name a version.
+    fn of(record: &Record, data_dir: &Path, release: u32) -> Option<Self> {
         if record.files().iter().any(|(_, path)| path.exists() && !path.is_file() && !path.is_dir()) {
             return None;
         }
         // A start records its authorizers. One that did not was of a release whose default was AlwaysAllow.
         let flags = or_authorization_mode(&record.parsed(), "AlwaysAllow");
-        let (mut config, _) = Config::with_errors(&flags);
+        let (mut config, _) = Config::for_store(&flags, StoreVersion::Unread(release));
         config.data_dir = std::path::absolute(data_dir).unwrap_or_else(|_| data_dir.to_owned());
         Some(Start { flags, config })
     }

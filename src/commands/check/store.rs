@@ -25,11 +25,11 @@ use super::{
 };
 
 /// How long etcd may take to answer for the first time.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// How often the embedded store is read if a running server changes it meanwhile.
-const MAX_ATTEMPTS: usize = 3;
+pub(super) const MAX_ATTEMPTS: usize = 3;
 /// The flags that say where the objects are. If one is invalid, the store that would be read is not the one meant.
-const LOCATION_FLAGS: [&str; 6] = [
+pub(super) const LOCATION_FLAGS: [&str; 6] = [
     "--data-dir must",
     "--etcd-servers",
     "--etcd-cafile",
@@ -99,7 +99,9 @@ async fn etcd(config: &Config, opened: &Opened) -> Result<Report> {
         }
     }
     if report.objects > 0 && !report.is_incomplete {
-        survey.release.compare(config.versions.emulated, &mut report);
+        if !config.awaits_store() {
+            survey.release.compare(config.versions.emulated, &mut report);
+        }
         quotas(&config, opened, &backing, &survey, &mut report).await;
     }
     for (flag, store) in &all {

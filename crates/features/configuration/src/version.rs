@@ -1,29 +1,31 @@
 //! This build's version.
 
 use apimachinery::{
-    compatibility::{DEFAULT, version_of},
+    compatibility::{NEWEST, OLDEST_EXACT, version_of},
     go_text::quote,
 };
+use registry::features::{Minor, Versions};
 
-/// The version of this build, which is that of its default release.
-pub const VERSION: &str = version_of(DEFAULT);
+/// The version of this build, which is that of its newest release.
+pub const VERSION: &str = version_of(NEWEST);
 
-/// Returns the version that the server reports as a release, given the value of `--version`. That is this build's
-/// version with any suffix, or a patch of the minor version in `--emulated-version`.
+/// Returns the version that the server reports, given the value of `--version`. That is a patch of the served version.
+/// It may also be the version that earlier builds had, which only gives its suffix to the served release.
 ///
-/// Differs: upstream allows only the former, so kubeadm and Helm take a server that emulates for a newer one.
-pub(crate) fn reported(flag: &str, release: u32, emulated: Option<u32>) -> Result<String, String> {
+/// Differs: upstream allows only its build's version, so kubeadm and Helm take a server that emulates for a newer one.
+pub(crate) fn reported(flag: &str, served: Versions) -> Result<String, String> {
+    let release = version_of(served.binary());
     // The flag's parser reports malformed versions.
-    let Ok(numbers @ [major, minor, _]) = parse(flag) else { return Ok(version_of(release).to_owned()) };
-    if numbers == parse(VERSION)? {
-        return Ok(format!("{}{}", version_of(release), flag.find(['-', '+']).map_or("", |start| &flag[start..])));
+    let Ok(numbers @ [major, minor, _]) = parse(flag) else { return Ok(release.to_owned()) };
+    if numbers == parse(version_of(OLDEST_EXACT))? {
+        return Ok(format!("{release}{}", flag.find(['-', '+']).map_or("", |start| &flag[start..])));
     }
-    if major == 1 && emulated.map(u64::from) == Some(minor) {
+    if major == 1 && minor == u64::from(served.emulated) {
         return Ok(flag.trim_end().to_owned());
     }
     Err(format!(
-        "version {flag:?} must match major/minor/patch of default version {VERSION:?}, or major/minor of \
-         --emulated-version"
+        "version {flag:?} must match major/minor of the served version {}, or major/minor of --emulated-version",
+        Minor(served.emulated)
     ))
 }
 
@@ -112,21 +114,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reported_version_is_default_or_emulated() {
-        for (flag, release, emulated, expect) in [
-            ("", 36, Some(34), Some("v1.36.2")),
-            ("v1.36.2-a", 36, Some(34), Some("v1.36.2-a")),
-            ("v1.36.2-a", 37, Some(37), Some("v1.37.3-a")),
-            ("v1.36.2-a", 38, Some(38), Some("v1.38.0-a")),
-            ("v1.34.3+a", 36, Some(34), Some("v1.34.3+a")),
-            ("v1.36.5", 36, Some(36), Some("v1.36.5")),
-            ("v1.37.0", 37, Some(37), Some("v1.37.0")),
-            ("v1.36.5", 36, None, None),
-            ("v1.34.3", 36, None, None),
-            ("v1.35.0", 36, Some(34), None),
-            ("v2.34.0", 36, Some(34), None),
+    fn reported_version_is_a_patch_of_the_served_one() {
+        for (flag, served, expect) in [
+            ("", 34, Some("v1.36.2")),
+            ("", 38, Some("v1.38.0")),
+            ("v1.36.2-a", 34, Some("v1.36.2-a")),
+            ("v1.36.2-a", 37, Some("v1.37.3-a")),
+            ("v1.36.2-a", 38, Some("v1.38.0-a")),
+            ("v1.34.3+a", 34, Some("v1.34.3+a")),
+            ("v1.36.5", 36, Some("v1.36.5")),
+            ("v1.37.0", 37, Some("v1.37.0")),
+            ("v1.38.0-a", 38, Some("v1.38.0-a")),
+            ("v1.38.0", 36, None),
+            ("v1.36.5", 38, None),
+            ("v1.34.3", 36, None),
+            ("v1.35.0", 34, None),
+            ("v2.34.0", 34, None),
         ] {
-            assert_eq!(reported(flag, release, emulated).ok().as_deref(), expect, "{flag} {emulated:?}");
+            assert_eq!(reported(flag, Versions::emulating(served)).ok().as_deref(), expect, "{flag} {served}");
         }
     }
 

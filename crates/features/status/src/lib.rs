@@ -14,4 +14,4 @@ mod units;
 pub use leftovers::Leftover;
 pub use page::{PATH, Server, Sources, WINDOW_SECONDS};
 pub use render::{to_html, to_json, to_text};
-pub use report::{Problem, Report};
+pub use report::{KubernetesVersion, Problem, Report};

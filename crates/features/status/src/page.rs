@@ -40,7 +40,7 @@ use crate::{
     },
     leftovers::{Leftover, Leftovers},
     render::to_json,
-    report::{Problem, Report},
+    report::{KubernetesVersion, Problem, Report},
 };
 
 /// The path of the report.
@@ -56,6 +56,7 @@ const DEFAULT_STUCK_AFTER_SECONDS: u32 = 60;
 pub struct Server {
     host: String,
     version: String,
+    kubernetes: KubernetesVersion,
     started: Instant,
     tables: Vec<Arc<ArcSwap<ResourceTable>>>,
     stores: Vec<Arc<dyn Store>>,
@@ -67,10 +68,17 @@ pub struct Server {
 
 impl Server {
     /// Takes the parts. `tables` has those of the aggregator, kube-core and apiextensions, in that order.
-    pub fn new(server: &PreparedServer, tables: Vec<Arc<ArcSwap<ResourceTable>>>, host: &str, version: &str) -> Self {
+    pub fn new(
+        server: &PreparedServer,
+        tables: Vec<Arc<ArcSwap<ResourceTable>>>,
+        host: &str,
+        version: &str,
+        kubernetes: KubernetesVersion,
+    ) -> Self {
         Server {
             host: host.to_owned(),
             version: version.to_owned(),
+            kubernetes,
             started: Instant::now(),
             tables,
             stores: server.stores.clone(),
@@ -135,6 +143,7 @@ impl Sources {
         let mut report = Report {
             host: server.host.clone(),
             version: server.version.clone(),
+            kubernetes: Some(server.kubernetes.clone()),
             time: now.text(TimeForm::Seconds),
             uptime_seconds: server.started.elapsed().as_secs() as i64,
             authorization_is_off: server.authorization_is_off,

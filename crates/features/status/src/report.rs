@@ -36,6 +36,8 @@ pub struct Report {
     pub(crate) authorization_is_off: bool,
     pub(crate) host: String,
     pub(crate) version: String,
+    /// `None` from an earlier release.
+    pub(crate) kubernetes: Option<KubernetesVersion>,
     pub(crate) time: String,
     pub(crate) uptime_seconds: i64,
     pub(crate) stores: Vec<StoreState>,
@@ -72,6 +74,17 @@ impl Report {
             *self.omitted.entry(problem.kind).or_default() += 1;
         }
     }
+}
+
+/// The version of Kubernetes that a server has.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct KubernetesVersion {
+    /// The version that it serves, such as `1.36`.
+    pub served: String,
+    /// Where that came from, in words that follow the number.
+    pub origin: String,
+    /// The newest version that it could serve.
+    pub newest: String,
 }
 
 /// Something that an administrator has to act on.

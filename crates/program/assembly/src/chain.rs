@@ -54,16 +54,17 @@ pub(crate) struct Assembled<'a> {
     manifests: Option<Arc<ManifestsDir>>,
 }
 
-/// Opens the store, and builds and links the servers.
+/// Opens the store unless it is `opened`, and builds and links the servers.
 pub(crate) async fn assemble<'a>(
     config: &'a Config,
     pki: &'a Pki,
     lifecycle: &'a Lifecycle,
     environment: &'a Environment,
+    opened: Option<stores::Stores>,
 ) -> Result<Assembled<'a>> {
     let assembly = Assembly::new(config, pki, lifecycle, environment)?;
     let manifests = assembly.manifests().await?;
-    let storage = assembly.storage().await?;
+    let storage = assembly.storage(opened).await?;
     let access = assembly.access(&storage)?;
     let revocation = Revocation::new(&assembly, &access)?;
 
@@ -90,11 +91,14 @@ impl Assembled<'_> {
         self.storage.listers.of("", "services").clone()
     }
 
-    /// Binds the port, and starts the background tasks.
+    /// Binds the port, records the version, and starts the background tasks.
     pub(crate) async fn prepare(self) -> Result<PreparedServer> {
         let Assembled { mut assembly, storage, front, revocation, pipeline_slot, manifests } = self;
+        let listener = assembly.listener()?;
+        stores::record_version(assembly.config, &storage.stores.main, assembly.lifecycle).await?;
+
         let front = revocation.start(front, &assembly, &storage);
-        let mut server = front.listener(assembly.listener()?).prepare().await?;
+        let mut server = front.listener(listener).prepare().await?;
         pipeline_slot.open(&server.pipeline);
         assembly.connect(&mut server, &storage)?;
         if let Some(directory) = manifests {

@@ -9,7 +9,10 @@ use std::{
 
 use anyhow::{Context as _, Result};
 use backup::PendingFiles;
-use configuration::{config::Config, pem_files::PemFiles};
+use configuration::{
+    config::{Config, ConfigError},
+    pem_files::PemFiles,
+};
 use flags::Parsed;
 use generic_server::{
     ApiServer,
@@ -27,6 +30,7 @@ use crate::{
         self, Environment,
         activity::ReportFile,
         environment::{writable, writable_with_space},
+        stores::{self, Stores},
     },
     idle::IdleExit,
     service_address::ServiceAddress,
@@ -41,7 +45,7 @@ const THREAD_KEEP_ALIVE: Duration = Duration::from_millis(1500);
 const READY_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Validates the flags, and logs their warnings after `start_logging`. If the configuration names generated files that
-/// are missing, it generates those first.
+/// are missing, it generates those first. The version may still depend on the store, which [`Instance::launch`] asks.
 pub fn read_config(flags: &Parsed, start_logging: impl FnOnce(&Config)) -> Result<Config> {
     let Some(pending) = PendingFiles::find(flags) else { return validate(flags, start_logging) };
     start_logging(pending.config());
@@ -61,16 +65,48 @@ fn generate(pending: &PendingFiles) -> Result<()> {
 
 fn validate(flags: &Parsed, start_logging: impl FnOnce(&Config)) -> Result<Config> {
     let pem_files = PemFiles::check(flags).map_err(|error| anyhow::anyhow!("{error}"))?;
-    let config = Config::from_flags(flags).map_err(|error| anyhow::anyhow!("{error}"))?;
+    let (config, errors) = Config::before_store(flags);
+    anyhow::ensure!(errors.is_empty(), ConfigError(errors));
     start_logging(&config);
+    if !config.awaits_store() {
+        log_warnings(&config);
+    }
+    pem_files.warn();
+    Ok(config)
+}
+
+fn log_warnings(config: &Config) {
     for flag in &config.without_effect {
         tracing::warn!(flag, "this flag has no effect in this server; it can be removed");
     }
     for warning in &config.warnings {
         tracing::warn!("{warning}");
     }
-    pem_files.warn();
-    Ok(config)
+}
+
+/// Reads the flags again for the store's version, if the configuration awaits that. Also returns the stores that are
+/// open by then.
+async fn settle_version(
+    flags: &Parsed,
+    config: Config,
+    lifecycle: &Lifecycle,
+    environment: &Environment,
+) -> Result<(Config, Option<Stores>)> {
+    if !config.awaits_store() {
+        return Ok((config, None));
+    }
+
+    let (version, opened) = stores::find_version(&config, lifecycle, environment.is_disposable).await?;
+    let (config, errors) = Config::for_store(flags, version);
+    if !errors.is_empty() {
+        if let Some(opened) = opened {
+            opened.main.close().await;
+        }
+        anyhow::bail!("{} (the version is {})", ConfigError(errors), config.describe_version());
+    }
+
+    log_warnings(&config);
+    Ok((config, opened))
 }
 
 /// Prepares a runtime whose threads can decode the most deeply nested objects.
@@ -117,7 +153,7 @@ impl Files {
 
 /// Locks the data directory of an embedded store, and notices what it has lost.
 fn open_data_dir(config: &Config, environment: &Environment) -> Result<Option<DataDirLock>> {
-    let (data, store) = (&config.data_dir, config.data_dir.join(chain::stores::EMBEDDED));
+    let (data, store) = (&config.data_dir, config.data_dir.join(stores::EMBEDDED));
     let acquire =
         || DataDirLock::acquire(data).with_context(|| format!("cannot open the store in {}", store.display()));
     let probe = || if config.is_read_only { Ok(()) } else { writable_with_space(&store, true).context("--data-dir") };
@@ -128,7 +164,7 @@ fn open_data_dir(config: &Config, environment: &Environment) -> Result<Option<Da
     );
     let lock = config.storage.etcd.is_none().then(|| environment.effect(acquire, probe)).transpose()?.flatten();
     // An unfinished restore or migration is the better explanation of a missing store.
-    let is_migrating = data.join(chain::stores::MIGRATING).exists();
+    let is_migrating = data.join(stores::MIGRATING).exists();
     if environment.step(backup::refuse_interrupted_restore(data))?.is_some() && !is_migrating {
         environment.step(backup::require_store(config))?;
     }
@@ -176,6 +212,8 @@ fn debug_socket(path: &Path, environment: &Environment) -> Result<Option<DebugSo
 
 /// A running server.
 pub struct Instance {
+    /// The configuration for the version that is served.
+    pub config: Config,
     /// The front of the chain.
     pub server: ApiServer,
     /// The administrator's kubeconfig, unless another CA issues client certificates.
@@ -185,12 +223,19 @@ pub struct Instance {
 }
 
 impl Instance {
-    /// Starts a server, and returns once it accepts connections.
+    /// Starts a server with what [`read_config`] has made of `flags`, and returns once it accepts connections.
     #[boxed::future]
-    pub async fn launch(config: &Config, lifecycle: &Lifecycle, environment: &Environment) -> Result<Self> {
-        let Files { lock, pki, tls, socket, report } = Files::open(config, environment)?;
+    pub async fn launch(
+        flags: &Parsed,
+        config: Config,
+        lifecycle: &Lifecycle,
+        environment: &Environment,
+    ) -> Result<Self> {
+        let Files { lock, pki, tls, socket, report } = Files::open(&config, environment)?;
         let tls = tls.expect("only a dry run goes without it");
-        let assembled = chain::assemble(config, &pki, lifecycle, environment).await?;
+        let (config, opened) = settle_version(flags, config, lifecycle, environment).await?;
+
+        let assembled = chain::assemble(&config, &pki, lifecycle, environment, opened).await?;
         let service =
             ServiceAddress { services: assembled.services(), certificate: ServingAddresses::new(config.pki()) };
         // etcd may be down, and the server listens all the same.
@@ -198,6 +243,7 @@ impl Instance {
             service.certify_before_serving(&tls).await;
         }
         let prepared = assembled.prepare().await?;
+        tracing::info!("the version is {}", config.describe_version());
         let expiry = Box::new(Expiry::new(&config.pki(), &pki));
         prepared.pipeline.metrics.registry().register(expiry).context("cannot register the certificate metrics")?;
         let address = SocketAddr::new(config.serving.bind.address, prepared.listener.local_addr().port());
@@ -209,7 +255,8 @@ impl Instance {
             lifecycle.requested().run_until_cancelled(ready).await;
         }
         let backlog = environment.backlog.get().cloned().unwrap_or_default();
-        if let Some(exit) = prepared.stores.first().and_then(|store| IdleExit::new(config, lifecycle, store, backlog)) {
+        if let Some(exit) = prepared.stores.first().and_then(|store| IdleExit::new(&config, lifecycle, store, backlog))
+        {
             let tasks = prepared.tasks.clone();
             supervisor::spawn("idle-exit", lifecycle.requested(), move || exit.clone().run(tasks.clone()));
         }
@@ -221,7 +268,7 @@ impl Instance {
             tokio::spawn(renewal.run(lifecycle.requested().clone()));
             supervisor::spawn("service-address", lifecycle.requested(), move || service.clone().follow());
         }
-        Ok(Instance { server, kubeconfig, lock, report })
+        Ok(Instance { config, server, kubeconfig, lock, report })
     }
 
     /// Runs a start up to where it would bind the port, in the environment of a dry run. Returns what it takes to reach
@@ -230,7 +277,7 @@ impl Instance {
     pub async fn dry_run(config: &Config, environment: &Environment) -> Result<(Egress, Option<Arc<Encryption>>)> {
         let lifecycle = Lifecycle::new(config.serving.shutdown.clone());
         let Files { pki, .. } = Files::open(config, environment)?;
-        Ok(chain::assemble(config, &pki, &lifecycle, environment).await?.into_store_access())
+        Ok(chain::assemble(config, &pki, &lifecycle, environment, None).await?.into_store_access())
     }
 
     /// Waits until the server has stopped, and then unlocks its data directory.

@@ -58,7 +58,7 @@ const FILES: [(&str, &str); 3] = [
     ),
 ];
 /// Tasks that both stores have. A name's first word is enough.
-const COMMON: [&str; 17] = [
+const COMMON: [&str; 18] = [
     "audit-batches",
     "audit-log",
     "audit-log-tidy",
@@ -74,6 +74,7 @@ const COMMON: [&str; 17] = [
     "revocation-signing-requests",
     "revocation-store",
     "service-address",
+    "version-record",
     "watch-cache",
     "watch-permissions",
 ];

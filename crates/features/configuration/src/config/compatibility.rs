@@ -1,14 +1,14 @@
 //! The Kubernetes version that the server emulates, and the versions it must stay compatible with.
 
-use apimachinery::compatibility::{DEFAULT, NEWEST};
+use apimachinery::compatibility::NEWEST;
 use flags::{FlagError, Parsed};
 use registry::features::{Minor, OLDEST, Versions};
 
 use super::Findings;
 use crate::version;
 
-/// Reads `--emulated-version` and `--min-compatibility-version`.
-pub(super) fn versions(flags: &Parsed, findings: &mut Findings) -> Versions {
+/// Reads `--emulated-version` and `--min-compatibility-version`. `stored` is the store's minor version.
+pub(super) fn versions(flags: &Parsed, stored: u32, findings: &mut Findings) -> Versions {
     let mut version = |flag: &str| {
         of_kube(&flags.list(flag)).unwrap_or_else(|why| {
             findings.error(format!("--{flag}: {why}"));
@@ -16,7 +16,7 @@ pub(super) fn versions(flags: &Parsed, findings: &mut Findings) -> Versions {
         })
     };
     let (emulated, compatible) = (version("emulated-version"), version("min-compatibility-version"));
-    let mut versions = Versions::emulating(emulated.unwrap_or(DEFAULT));
+    let mut versions = Versions::emulating(emulated.unwrap_or(stored));
     versions.compatible = compatible.unwrap_or(versions.compatible);
     versions.check().into_iter().for_each(|why| findings.error(why));
     for (flag, option) in [
@@ -32,10 +32,10 @@ pub(super) fn versions(flags: &Parsed, findings: &mut Findings) -> Versions {
     versions
 }
 
-/// Reads `--version`. The parser cannot compare it with `--emulated-version`, which the environment may still add.
+/// Reads `--version`. The parser cannot compare it with the served version, which the environment or the store may name.
 pub(super) fn reported(flags: &Parsed, versions: Versions, findings: &mut Findings) -> String {
-    let (value, emulated) = (flags.text("version"), flags.is_given("emulated-version").then_some(versions.emulated));
-    version::reported(&value, versions.binary(), emulated).unwrap_or_else(|reason| {
+    let value = flags.text("version");
+    version::reported(&value, versions).unwrap_or_else(|reason| {
         findings.error(FlagError::Invalid { flag: "version", value, reason }.to_string());
         version::VERSION.to_owned()
     })

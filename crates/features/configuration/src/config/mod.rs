@@ -29,12 +29,14 @@ mod requests;
 mod serving;
 mod simulation;
 mod storage;
+mod store_version;
 mod unsupported;
 mod watch_cache;
 
 use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
 pub use admission::Admission;
+use apimachinery::compatibility::OLDEST_EXACT;
 pub use authentication::{Authentication, ServiceAccounts, TokenWebhook};
 pub use authorization::{Authorization, or_authorization_mode};
 pub use backup::{BackupSettings, Backups, ContinuousBackup};
@@ -61,6 +63,7 @@ pub use requests::Requests;
 pub use serving::Serving;
 pub use simulation::Simulation;
 pub use storage::{Etcd, Override, Storage};
+pub use store_version::StoreVersion;
 pub use watch_cache::WatchCache;
 
 pub use crate::data_dir::of as data_dir;
@@ -93,6 +96,8 @@ pub struct Config {
     pub features: GateState,
     /// The emulated and minimum compatibility versions of Kubernetes.
     pub versions: Versions,
+    /// What the store says about the version, or `None` if `--emulated-version` names it.
+    pub store_version: Option<StoreVersion>,
     /// Service addresses and ports.
     pub services: Services,
     /// Kubelet connection settings.
@@ -173,6 +178,8 @@ fn shown(flags: &Parsed, recording: &Recording) -> BTreeMap<&'static str, String
 impl Config {
     /// Validates the flags and builds a configuration, checking that named files can be opened.
     ///
+    /// Without `--emulated-version`, the version is a stand-in. What depends on it begins with [`Config::before_store`].
+    ///
     /// # Errors
     /// Returns all errors found.
     pub fn from_flags(flags: &Parsed) -> Result<Self, ConfigError> {
@@ -183,7 +190,12 @@ impl Config {
     /// Like [`Config::from_flags`], but also returns the configuration if there are errors. Its invalid parts then
     /// have defaults, so it is good only for finding further errors.
     pub fn with_errors(flags: &Parsed) -> (Self, Vec<String>) {
-        let ((mut config, errors), logged) = collect_warnings(|| Self::read(flags));
+        Self::for_store(flags, StoreVersion::Unread(OLDEST_EXACT))
+    }
+
+    /// Like [`Config::with_errors`], for a store's version. `--emulated-version` overrides that.
+    pub fn for_store(flags: &Parsed, stored: StoreVersion) -> (Self, Vec<String>) {
+        let ((mut config, errors), logged) = collect_warnings(|| Self::read(flags, stored));
         config.warnings.extend(logged);
         (config, errors)
     }
@@ -193,7 +205,7 @@ impl Config {
         Flagz(self.shown_flags.clone())
     }
 
-    fn read(flags: &Parsed) -> (Self, Vec<String>) {
+    fn read(flags: &Parsed, stored: StoreVersion) -> (Self, Vec<String>) {
         // Differs: upstream's default is AlwaysAllow. Ours is recorded like a given flag, because an earlier release may
         // print the command for a restored server from that record.
         let flags = &or_authorization_mode(flags, "Node,RBAC");
@@ -205,7 +217,7 @@ impl Config {
         idle::validate(flags, &mut findings);
         read_only::validate(flags, &mut findings);
         unsupported::validate(flags, &mut findings);
-        let versions = compatibility::versions(flags, &mut findings);
+        let versions = compatibility::versions(flags, stored.minor(), &mut findings);
         let features = features::gates(flags, versions, &mut findings);
         let authorization = Authorization::from_flags(flags, &features, &mut findings);
         let authentication = Authentication::from_flags(flags, &authorization, &features, &mut findings);
@@ -226,6 +238,7 @@ impl Config {
             admission,
             apis: features::apis(flags, versions, &features, &mut findings),
             versions,
+            store_version: flags.list("emulated-version").is_empty().then_some(stored),
             services: Services::from_flags(flags, &features, &mut findings),
             kubelet: Kubelet::from_flags(flags, &mut findings),
             proxying: Proxying::from_flags(flags, &mut findings),

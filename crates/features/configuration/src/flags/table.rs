@@ -111,7 +111,7 @@ pub static FLAGS: &[Flag] = &[
     // Generic
     row(Generic, "advertise-address", Ip, "", Used, "IP address that the server publishes to the cluster in the kubernetes Service's endpoints. If unset, --bind-address or else the address of the host's default route."),
     row(Generic, "cors-allowed-origins", Strings, "", Used, "Regular expressions for the origins that may send cross-origin requests. If empty, CORS is disabled."),
-    row(Generic, "emulated-version", Strings, "", Used, "Kubernetes version whose APIs and feature gates the server emulates, from 1.33 to 1.38, as 1.35 or kube=1.35. 1.37 and 1.38 have had no complete comparison with the Go server."),
+    row(Generic, "emulated-version", Strings, "", Used, "Kubernetes version whose APIs and feature gates the server emulates, from 1.33 to 1.38, as 1.35 or kube=1.35. If unset, the version that the store records. An empty store gets 1.38, and a used one without a record gets 1.36."),
     row(Generic, "emulation-forward-compatible", Bool, "", Used, "With --emulated-version, also serve newer beta and stable versions of the enabled APIs."),
     row(Generic, "enable-endpoint-load-metrics", Bool, "", Refused, "Report the server's load in response headers. This server does not implement the RequestCostAggregation feature."),
     row(Generic, "external-hostname", String, "", Used, "Host name or IP address, with an optional port, to use in URLs that the server generates, such as those in OpenID discovery."),
@@ -305,5 +305,5 @@ pub static FLAGS: &[Flag] = &[
     row(Deprecated, "kubelet-read-only-port", Int, "10255", Ignored, "Read-only kubelet port, which the server never uses."),
     // Global
     generic("help"),
-    row(Global, "version", Version, "", Used, "Print the version and exit; --version=raw prints build details. With a value such as v1.34.3, which must be a patch of --emulated-version, serve and report that version."),
+    row(Global, "version", Version, "", Used, "Print the version and exit; --version=raw prints build details. With a value such as v1.34.3, which must be a patch of the served version, serve and report that version."),
 ];

@@ -70,6 +70,9 @@ pub(super) fn total(report: &Report) -> Counts {
 pub(super) fn facts(report: &Report) -> Vec<(&'static str, String)> {
     let replica = format!("{}, {}, up {}", report.host, report.version, duration(report.uptime_seconds));
     let mut facts = vec![("Replica", replica)];
+    if let Some(version) = &report.kubernetes {
+        facts.push(("Kubernetes", format!("{}, {}; the newest is {}", version.served, version.origin, version.newest)));
+    }
     if report.authorization_is_off {
         facts.push((
             "Authorization",

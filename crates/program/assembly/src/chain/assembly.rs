@@ -169,9 +169,12 @@ impl<'a> Assembly<'a> {
         self.bound.take().map_or_else(|| listen(&self.config.serving.bind), Ok)
     }
 
-    pub(super) async fn storage(&self) -> Result<Storage> {
+    /// Opens the stores, unless the start has `opened` them to read their version, and starts the listers.
+    pub(super) async fn storage(&self, opened: Option<stores::Stores>) -> Result<Storage> {
         let Assembly { config, egress, server, metrics, lifecycle, environment, .. } = self;
-        let stores = if environment.is_dry_run() {
+        let stores = if let Some(opened) = opened {
+            opened
+        } else if environment.is_dry_run() {
             environment.step(stores::preflight(config))?;
             stores::Stores::in_memory()
         } else {
@@ -186,7 +189,7 @@ impl<'a> Assembly<'a> {
         };
         if !environment.is_dry_run() {
             let settled = lifecycle.requested().run_until_cancelled(stores::require_cluster(config, &backing)).await;
-            settled.context("stopped while waiting for etcd")??;
+            settled.context(stores::StoppedWaiting)??;
         }
         let family =
             config.services.cluster_ip_ranges.first().map_or(ip::Family::V4, |range| ip::family(range.network));

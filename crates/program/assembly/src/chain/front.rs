@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use admission::RestMapper;
 use anyhow::Result;
+use apimachinery::compatibility::NEWEST;
 use authn::TokenAuthenticators;
 use authz::config::AuthorizerType;
 use configuration::config::Config;
@@ -15,7 +16,10 @@ use generic_server::{
 };
 use kube_core::{groups::apiserverinternal::StorageVersionPublisher, service_accounts::KeySource};
 use outbound::egress::{Egress, Network};
-use registry::{Registries, features::FeatureGate};
+use registry::{
+    Registries,
+    features::{FeatureGate, Minor},
+};
 use traces::Tracer;
 
 use super::{
@@ -78,7 +82,12 @@ impl Assembly<'_> {
         if !self.config.is_read_only {
             self.start_backups(server, storage)?;
         }
-        let parts = status::Server::new(server, self.tables.all(), &self.host, &self.config.version);
+        let kubernetes = status::KubernetesVersion {
+            served: Minor(self.config.versions.emulated).to_string(),
+            origin: self.config.version_origin().to_owned(),
+            newest: Minor(NEWEST).to_string(),
+        };
+        let parts = status::Server::new(server, self.tables.all(), &self.host, &self.config.version, kubernetes);
         let authorization = &self.config.authorization;
         // Only a webhook can deny what a later authorizer would allow.
         let mut types =

@@ -33,7 +33,7 @@ pub async fn cluster(config: &Config) -> Result<Cluster> {
         Environment { dry_run: Some(Mutex::default()), collector: Some(collector.clone()), ..Environment::default() };
     let (pki, lifecycle) = (Pki::given(&config.pki()), Lifecycle::new(config.serving.shutdown.clone()));
     let assembly = Assembly::new(config, &pki, &lifecycle, &environment)?;
-    let storage = assembly.storage().await?;
+    let storage = assembly.storage(None).await?;
     // The other steps can only complain of the data directory, which is not used.
     take_errors(&environment);
     let access = assembly.access(&storage)?;

@@ -5,8 +5,9 @@ mod changed_prefix;
 pub mod etcd;
 mod left_behind;
 mod prefix;
+mod version_record;
 
-use std::{fs, path::Path, pin::pin, sync::Arc, time::Duration};
+use std::{fmt, fs, path::Path, pin::pin, sync::Arc, time::Duration};
 
 use anyhow::{Context as _, Result, ensure};
 pub use changed_prefix::ChangedPrefix;
@@ -19,6 +20,8 @@ use storage::{
     Memory, Store,
     embedded::{self, Embedded, UnsyncedFiles},
 };
+pub use version_record::VersionRecord;
+pub(crate) use version_record::{find_version, record_version};
 
 /// The embedded store's directory in the data directory.
 pub const EMBEDDED: &str = "store";
@@ -31,6 +34,19 @@ pub const MIGRATED: &str = "MIGRATED";
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 /// How long a start waits for etcd before it says so.
 const QUIET_WAIT: Duration = Duration::from_secs(2);
+
+/// Why a start waits for etcd if its data directory gives a reason for doubt.
+const CLUSTER_CHECK: &str = "to check that it has this data directory's cluster";
+
+/// The error of a start that was asked to stop before etcd answered.
+#[derive(Debug)]
+pub struct StoppedWaiting;
+
+impl fmt::Display for StoppedWaiting {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("stopped while waiting for etcd")
+    }
+}
 
 /// The open stores.
 pub struct Stores {
@@ -61,22 +77,22 @@ pub(crate) async fn require_cluster(config: &Config, etcd: &Backing) -> Result<(
     if let Some(left_behind) = LeftBehind::find(config) {
         left_behind.settle(etcd).await
     } else if let Some(changed) = ChangedPrefix::find(config) {
-        wait_for_verdict(|| changed.check(etcd)).await
+        wait_for_verdict(CLUSTER_CHECK, || changed.check(etcd)).await
     } else {
         Ok(())
     }
 }
 
-/// Repeats a check until etcd answers, and returns the check's verdict.
-async fn wait_for_verdict<F>(check: impl Fn() -> F) -> Result<()>
+/// Repeats a check until etcd answers, and returns the check's verdict. `purpose` tells the log why the start waits.
+async fn wait_for_verdict<T, F>(purpose: &str, check: impl Fn() -> F) -> Result<T>
 where
-    F: Future<Output = Result<Result<()>, storage::Error>>,
+    F: Future<Output = Result<Result<T>, storage::Error>>,
 {
     let mut verdict = pin!(async {
         loop {
             match check().await {
                 Ok(verdict) => return verdict,
-                Err(error) => tracing::warn!(%error, "cannot read etcd; trying again"),
+                Err(error) => tracing::warn!(%error, "a request to etcd failed; trying again"),
             }
             tokio::time::sleep(RETRY_INTERVAL).await;
         }
@@ -84,7 +100,7 @@ where
     if let Ok(verdict) = tokio::time::timeout(QUIET_WAIT, &mut verdict).await {
         return verdict;
     }
-    tracing::warn!("waiting for etcd, to check that it has this data directory's cluster");
+    tracing::warn!("waiting for etcd, {purpose}");
     verdict.await
 }
 
@@ -113,6 +129,7 @@ impl Stores {
             history: storage.history,
             from_snapshot: storage.from_snapshot.clone(),
             key_prefix: format!("{}/", storage.prefix.trim_end_matches('/')),
+            unrestored_key: Some(VersionRecord::key(&storage.prefix)),
             memory: Some(platform::memory::measure),
             schema_prefix: Some(format!("{}/{}/", storage.prefix, apiextensions::row().storage_path)),
             is_shipped: config.backups.continuous.is_some(),

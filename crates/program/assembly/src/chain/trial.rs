@@ -46,7 +46,7 @@ impl TrialServer {
 
         let (pki, _) = Pki::inspect(&config.pki());
         let (lifecycle, environment) = (Lifecycle::new(config.serving.shutdown.clone()), Environment::default());
-        let chain = assemble(&config, &pki, &lifecycle, &environment).await?;
+        let chain = assemble(&config, &pki, &lifecycle, &environment, None).await?;
         let (webhooks, issuers) = (chain.assembly.webhooks.get().cloned(), chain.assembly.issuers.get().cloned());
         let (resolver, egress) = (chain.storage.resolver.clone(), chain.assembly.egress.clone());
         let server = chain.prepare().await?;

@@ -24,7 +24,7 @@ use storage::{
     embedded::{self, Embedded},
 };
 
-use super::{EMBEDDED, MIGRATED, mark_outdated, wait_for_verdict};
+use super::{CLUSTER_CHECK, EMBEDDED, MIGRATED, mark_outdated, wait_for_verdict};
 
 /// An embedded store beside a server on etcd.
 pub struct LeftBehind<'a> {
@@ -56,7 +56,7 @@ impl<'a> LeftBehind<'a> {
 
     /// Like [`LeftBehind::check`], for a start: it waits for etcd, and marks the embedded store as outdated.
     pub(super) async fn settle(&self, etcd: &Backing) -> Result<()> {
-        wait_for_verdict(|| self.check(etcd)).await?;
+        wait_for_verdict(CLUSTER_CHECK, || self.check(etcd)).await?;
         // A store that another server has open is that server's.
         if !self.is_marked
             && let Ok(_lock) = DataDirLock::acquire(&self.data_dir)
