@@ -104,6 +104,7 @@ mod reviews;
 mod revocation;
 mod safe_deletions;
 mod scenarios;
+mod served_version;
 mod service_address;
 mod service_certificates;
 mod service_controllers;

@@ -15,7 +15,7 @@ const SNAPSHOT: &str = "/debug/storage/snapshot";
 const MAPS: &str = "/api/v1/namespaces/kept/configmaps";
 
 /// Unpacks the archive of a format (see `formats/README.md`).
-fn unpack(name: &str) -> tempfile::TempDir {
+pub(crate) fn unpack(name: &str) -> tempfile::TempDir {
     let dir = tempfile::tempdir().expect("a directory");
     let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/formats/{name}.tar.xz"));
     assert!(
