@@ -3,7 +3,10 @@
 
 mod changes;
 
-use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+use std::{
+    cell::Cell,
+    sync::atomic::{AtomicU32, Ordering::Relaxed},
+};
 
 pub use changes::{CHANGES, Change};
 use server_local::ServerLocal;
@@ -35,7 +38,31 @@ pub fn set_release(minor: u32) {
 
 /// Returns the release that the server acts as.
 pub fn release() -> u32 {
-    RELEASE.get().load(Relaxed)
+    ASSUMED.get().unwrap_or_else(|| RELEASE.get().load(Relaxed))
+}
+
+thread_local! {
+    static ASSUMED: Cell<Option<u32>> = const { Cell::new(None) };
+}
+
+/// Replaces [`release`] on the calling thread until it is dropped, so it must not be held across an await. A
+/// configuration is read in this way, because its server has not started, and may never start.
+#[must_use]
+pub struct AssumedRelease {
+    outer: Option<u32>,
+}
+
+impl AssumedRelease {
+    /// Assumes a release from [`OLDEST_EXACT`] to [`NEWEST`].
+    pub fn new(minor: u32) -> Self {
+        AssumedRelease { outer: ASSUMED.replace(Some(minor)) }
+    }
+}
+
+impl Drop for AssumedRelease {
+    fn drop(&mut self) {
+        ASSUMED.set(self.outer);
+    }
 }
 
 static MINIMUM: ServerLocal<AtomicU32> = ServerLocal::new(|| AtomicU32::new(u32::MAX));
