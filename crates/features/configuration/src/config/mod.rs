@@ -19,6 +19,7 @@ mod logging;
 mod manifests;
 mod metrics;
 mod network;
+mod other_versions;
 mod peers;
 mod pki;
 mod plugin_files;
@@ -36,7 +37,7 @@ mod watch_cache;
 use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
 pub use admission::Admission;
-use apimachinery::compatibility::OLDEST_EXACT;
+use apimachinery::compatibility::{AssumedRelease, OLDEST_EXACT};
 pub use authentication::{Authentication, ServiceAccounts, TokenWebhook};
 pub use authorization::{Authorization, or_authorization_mode};
 pub use backup::{BackupSettings, Backups, ContinuousBackup};
@@ -195,8 +196,9 @@ impl Config {
 
     /// Like [`Config::with_errors`], for a store's version. `--emulated-version` overrides that.
     pub fn for_store(flags: &Parsed, stored: StoreVersion) -> (Self, Vec<String>) {
-        let ((mut config, errors), logged) = collect_warnings(|| Self::read(flags, stored));
+        let ((mut config, mut errors), logged) = collect_warnings(|| Self::read(flags, stored));
         config.warnings.extend(logged);
+        other_versions::name_accepting_version(flags, config.versions.emulated, &mut errors);
         (config, errors)
     }
 
@@ -218,6 +220,8 @@ impl Config {
         read_only::validate(flags, &mut findings);
         unsupported::validate(flags, &mut findings);
         let versions = compatibility::versions(flags, stored.minor(), &mut findings);
+        // The expressions and resource names in files depend on the release.
+        let _release = AssumedRelease::new(versions.binary());
         let features = features::gates(flags, versions, &mut findings);
         let authorization = Authorization::from_flags(flags, &features, &mut findings);
         let authentication = Authentication::from_flags(flags, &authorization, &features, &mut findings);
