@@ -108,16 +108,6 @@ fn colliding_header_names_get_431() {
 }
 
 #[test]
-fn loopback_is_not_advertised() {
-    let loopback = "--advertise-address=127.0.0.1";
-    start(&["--emulated-version=1.36", loopback]);
-    start(&[NEWER, loopback, "--endpoint-reconciler-type=none"]);
-    let mut server = Server::prepare();
-    server.set_arguments(&[NEWER, loopback]);
-    assert!(server.run_in_vain().contains("cannot use public IP 127.0.0.1 with endpoint reconciler"));
-}
-
-#[test]
 fn watch_lists_are_compressed() {
     let (older, newer) = (start(&[]), start(&[NEWER]));
     let large = "x".repeat(200_000);

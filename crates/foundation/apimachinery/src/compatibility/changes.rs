@@ -101,7 +101,6 @@ changes! {
     StatefulSetReplacesUnavailable: 37, // outdated pods that are down do not wait for maxUnavailable
     UnifiedListMetrics: 37, // apiserver_storage_list_* also count lists from a watch cache
     UnsafeDeletionInStorage: 37, // it has a dry run, and answers 404 or 409 for other objects
-    ValidatedPublicAddress: 37, // one that Endpoints cannot hold fails startup
     WiderControllerRoles: 37, // for the controllers of nodes, jobs and resource pools
     WorkloadPluginsRemoved: 37, // PodGroupWorkloadExists and JobValidation
 

@@ -6,8 +6,8 @@ use std::{
 };
 
 use admission::{Manifests, Policies, RestMapper, WebhookInventory};
-use anyhow::{Context as _, Result, bail};
-use apimachinery::{Str, compatibility::Change, meta::ip};
+use anyhow::{Context as _, Result};
+use apimachinery::{Str, meta::ip};
 use arc_swap::ArcSwap;
 use auth::Authorizer;
 use authn::oidc::Issuers;
@@ -18,7 +18,7 @@ use generic_server::{
     table::ResourceTable,
     transport::{BindOptions, Lifecycle, Listener},
 };
-use kube_core::{allocators::Reconciler, groups::rbac::Rbac, node_authorizer::NodeAuthorizer};
+use kube_core::{groups::rbac::Rbac, node_authorizer::NodeAuthorizer};
 use outbound::egress::Egress;
 use pki::Pki;
 use registry::{
@@ -135,7 +135,6 @@ impl<'a> Assembly<'a> {
         }
         apimachinery::compatibility::set_release(config.versions.binary());
         apimachinery::compatibility::set_minimum(config.versions.compatible);
-        environment.step(check_public_address(config))?;
         kube_core::capabilities::allow_privileged(config.allow_privileged);
         let watch_cache = config.storage.watch_cache.clone();
         generic_server::handlers::set_uncached(move |row| watch_cache.is_uncached(row));
@@ -261,21 +260,4 @@ pub fn registry_settings(config: &Config, placement: Placement) -> RegistrySetti
         deletes_unreadable: config.features.enabled(FeatureGate::AllowUnsafeMalformedObjectDeletion),
         delete_collection_workers: usize::try_from(config.requests.delete_collection_workers).unwrap_or(usize::MAX),
     }
-}
-
-/// Refuses an address from the flags that the `kubernetes` Service's endpoints cannot hold. One that the server found
-/// by itself is only left out of them, so that a machine without a network can run it.
-fn check_public_address(config: &Config) -> Result<()> {
-    let bound = Some(config.serving.bind.address).filter(|address| !address.is_unspecified() && !address.is_loopback());
-    if config.features.enabled(Change::ValidatedPublicAddress)
-        && config.services.reconciler != Reconciler::None
-        && let Some(address) = config.serving.advertise_address.or(bound)
-        && let Some(why) = ip::non_special_ip(&address.to_string()).first()
-    {
-        bail!(
-            "cannot use public IP {address} with endpoint reconciler: {why}; set another --advertise-address, or \
-             --endpoint-reconciler-type=none"
-        );
-    }
-    Ok(())
 }
