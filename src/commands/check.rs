@@ -5,6 +5,7 @@ mod compare;
 #[cfg(feature = "continuous-backup")]
 mod continuous;
 mod differences;
+mod next_version;
 mod objects;
 mod quota;
 mod release;
@@ -33,7 +34,8 @@ pub(super) const COMMAND: Command = Command {
     description: "Give it the flags that you would start the server with, and run it as the server's user. With \
         no flag but --data-dir, it uses those of the last start. It reports \
         all errors and warnings at once, and exits with status 1 if there is an error. It also lists the flags and \
-        files that differ from the last start's, if the data directory has a record of that start. It writes \
+        files that differ from the last start's, if the data directory has a record of that start, and the flags \
+        that the next Kubernetes version would refuse. It writes \
         nothing and opens no port, so it can run next to a live server. The one exception is a bucket in --backup-url: \
         to test it, the command writes a small object there and deletes it again. It also checks that the destination \
         still has what the server has uploaded.\n\n\
@@ -110,6 +112,7 @@ fn run(given: &Parsed) -> Result<()> {
     if let Some(options) = comparison {
         return compare::run(options, config, &report);
     }
+    next_version::check(&config, flags, &mut report);
     change::check(&config, &mut report);
 
     let verdict = match (is_etcd, report.errors(), report.objects) {

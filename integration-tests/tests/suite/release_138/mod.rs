@@ -1,6 +1,7 @@
 //! What Kubernetes 1.38 has changed, beside the answers of 1.37.
 
 mod admission_files;
+mod command_lines;
 mod compressed_values;
 mod controllers;
 mod custom_rules;
