@@ -7,7 +7,6 @@ use apimachinery::{
     Str, Value,
     compatibility::{Change, OLDEST_EXACT},
     meta::{GroupVersion, ip::Family},
-    schema::{Schema, Shape, builtin},
 };
 use aws_lc_rs::digest;
 use base64::{Engine as _, prelude::BASE64_STANDARD};
@@ -54,9 +53,7 @@ fn declared_in(release: u32) -> Vec<Resource> {
         row.availability.introduced <= release && (release == OLDEST_EXACT || !row.availability.is_gone(release))
     });
     for row in &mut rows {
-        if let Shape::Ref(id) = row.schema.shape {
-            row.schema = Schema::of(Shape::Ref(builtin::in_release(id, release))).into();
-        }
+        crate::row::use_type_of_release(row, release);
         row.subresources.retain(|sub| sub.gate.and_then(Change::named).is_none_or(|change| change.since() <= release));
         row.deprecation.take_if(|it| crate::row::deprecated_in(it) > Some(release));
     }

@@ -36,6 +36,13 @@ pub(crate) fn deprecated_in(deprecation: &Deprecation) -> Option<u32> {
     deprecation.removed_in.strip_prefix("1.")?.parse::<u32>().ok()?.checked_sub(DEPRECATION_PERIOD)
 }
 
+/// Gives a row a release's variant of its type. A declared row has the fields of all releases.
+pub(crate) fn use_type_of_release(row: &mut Resource, release: u32) {
+    if let Shape::Ref(id) = row.schema.shape {
+        row.schema = Schema::of(Shape::Ref(builtin::in_release(id, release))).into();
+    }
+}
+
 /// A group and version to build rows for.
 #[derive(Clone, Copy)]
 pub(crate) struct GroupVersion(pub(crate) &'static str, pub(crate) &'static str);

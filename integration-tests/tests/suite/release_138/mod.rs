@@ -1,5 +1,6 @@
 //! What Kubernetes 1.38 has changed, beside the answers of 1.37.
 
+mod access_reviews;
 mod admission_files;
 mod command_lines;
 mod compressed_values;

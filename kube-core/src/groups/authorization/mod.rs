@@ -16,7 +16,7 @@ use rules_review::RulesReview;
 
 use crate::{
     review::Reviews,
-    row::{GroupVersion, Row},
+    row::{GroupVersion, Row, use_type_of_release},
 };
 
 const V1: GroupVersion = GroupVersion("authorization.k8s.io", "v1");
@@ -47,7 +47,8 @@ pub(crate) fn endpoints(
         _ => None,
     };
     let mut endpoints = Endpoints::new();
-    for row in resources() {
+    for mut row in resources() {
+        use_type_of_release(&mut row, features.release());
         let key = GroupResource::new(row.group.clone(), row.plural.clone());
         let (authorizer, admission) = (authorizer.clone(), admission.clone());
         if let Some(subject) = subject(&row.plural) {

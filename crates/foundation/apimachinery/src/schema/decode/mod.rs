@@ -28,7 +28,7 @@ use crate::{
 /// The maximum number of unknown members that upstream records.
 const MAX_UNKNOWN: usize = 100;
 
-/// The maximum depth of typed objects. Only CRD schemas are recursive, and their cost grows with the square of it.
+/// The maximum depth of typed objects. Only recursive types reach it, and the cost of CRD schemas grows with its square.
 const MAX_DEPTH: usize = 512;
 
 /// An error decoding a document as its type, with Go's message: `json: cannot unmarshal …`, `illegal base64 data …`,
