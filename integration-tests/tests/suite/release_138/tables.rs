@@ -127,6 +127,13 @@ fn alpha_fields_are_known_and_dropped() {
 }
 
 #[test]
+fn openapi_marks_a_granular_type() {
+    let server = start("1.38", &[ALL_APIS, "--feature-gates=EvictionRequestAPI=true"]);
+    let definitions = &get(&server, "/openapi/v2")["definitions"];
+    assert_eq!(definitions["io.k8s.api.lifecycle.v1alpha1.ResponderStatus"]["x-kubernetes-map-type"], "granular");
+}
+
+#[test]
 fn openapi_describes_new_and_renamed_types() {
     let server = start("1.38", &[]);
     let definitions = &get(&server, "/openapi/v2")["definitions"];
@@ -140,7 +147,6 @@ fn openapi_describes_new_and_renamed_types() {
         assert!(field["description"].is_string(), "{name}.{member}: {field}");
     }
     assert_eq!(definitions["io.k8s.api.events.v1.EventSeries"]["x-kubernetes-map-type"], "atomic");
-    assert_eq!(definitions["io.k8s.api.lifecycle.v1alpha1.ResponderStatus"]["x-kubernetes-map-type"], "granular");
     assert!(definitions.get("io.k8s.api.scheduling.v1alpha3.WorkloadPodGroupSchedulingPolicy").is_none());
 }
 
