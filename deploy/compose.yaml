@@ -2,7 +2,7 @@
 name: control-plane
 services:
   kube-apiserver:
-    image: localhost/kube-apiserver:v1.36.2
+    image: localhost/kube-apiserver:v1.38.0
     build:
       context: ..
       dockerfile: deploy/Containerfile

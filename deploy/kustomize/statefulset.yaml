@@ -25,7 +25,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: kube-apiserver
-          image: localhost/kube-apiserver:v1.36.2
+          image: localhost/kube-apiserver:v1.38.0
           args:
             - --manifests-dir=/manifests
             - --external-hostname=kube-apiserver.$(NAMESPACE).svc

@@ -1,5 +1,6 @@
 # For /etc/kubernetes/manifests on a kubeadm control plane node. It uses kubeadm's flags and files with
-# this server's image. Replace 192.0.2.10 with the node's address.
+# this server's image. Replace 192.0.2.10 with the node's address. Apply the patch in docs/guides/install.md, which
+# names your cluster's version. Without it, a cluster that begins on an empty etcd gets 1.38, whatever kubeadm installs.
 apiVersion: v1
 kind: Pod
 metadata:
@@ -21,7 +22,7 @@ spec:
       type: RuntimeDefault
   containers:
   - name: kube-apiserver
-    image: localhost/kube-apiserver:v1.36.2
+    image: localhost/kube-apiserver:v1.38.0
     imagePullPolicy: IfNotPresent
     command:
     - kube-apiserver

@@ -3,6 +3,7 @@
 use std::env::consts::{ARCH, OS};
 
 use anyhow::{Result, bail};
+use apimachinery::compatibility::NEWEST;
 use assembly::build_info;
 use configuration::VERSION;
 use flags::{Flag, Parsed, ValueKind};
@@ -55,7 +56,7 @@ fn run(flags: &Parsed) -> Result<()> {
 
 impl Report {
     fn of_this_build() -> Self {
-        let build = build_info::build(VERSION, Versions::default());
+        let build = build_info::build(VERSION, Versions::emulating(NEWEST));
         let known = |text: &'static str| (!text.is_empty()).then_some(text);
         // Every release writes its newest format, and reads all earlier ones.
         let format = |name: &'static str, newest: u64| Format { name, writes: newest, reads_up_to: newest };

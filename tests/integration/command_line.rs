@@ -69,7 +69,7 @@ fn help_and_version_are_answered() {
     assert_eq!(text(&version.stdout), concat!("Kubernetes v", env!("CARGO_PKG_VERSION"), "\n"));
     let raw = run(folder.path(), &["--version=raw"]);
     let start = concat!(
-        r#"version.Info{Major:"1", Minor:"36", EmulationMajor:"", EmulationMinor:"", MinCompatibilityMajor:"", "#,
+        r#"version.Info{Major:"1", Minor:"38", EmulationMajor:"", EmulationMinor:"", MinCompatibilityMajor:"", "#,
         r#"MinCompatibilityMinor:"", GitVersion:"v"#,
         env!("CARGO_PKG_VERSION"),
         r#"", GitCommit:""#,

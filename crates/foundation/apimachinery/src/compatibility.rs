@@ -8,11 +8,14 @@ use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 pub use changes::{CHANGES, Change};
 use server_local::ServerLocal;
 
-/// The minor version that a server has unless it is told another.
+/// The release of the library: what unit tests, default features and servers that are built on generic-server act as.
+/// kube-apiserver takes its version from `--emulated-version` or from its store instead.
 pub const DEFAULT: u32 = 36;
 /// The oldest release whose server this one imitates exactly. Earlier versions are emulated as that server does it.
+/// A used store without a record of its version gets this one.
 pub const OLDEST_EXACT: u32 = 36;
-/// The newest release whose server this one can act as.
+/// The newest release whose server this one can act as. An empty store and `validate` get it unless a flag names
+/// another, and the packages have its version.
 pub const NEWEST: u32 = 38;
 
 /// The patch release that the server follows, for each release from [`OLDEST_EXACT`] on. The packaging reads this line.
