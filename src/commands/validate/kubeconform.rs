@@ -11,7 +11,7 @@ use std::{
 };
 
 use anyhow::{Result, anyhow, bail, ensure};
-use apimachinery::compatibility::{DEFAULT, NEWEST};
+use apimachinery::compatibility::NEWEST;
 use configuration::VERSION;
 use flags::{
     Flag, FlagError, Parsed, Parser,
@@ -99,7 +99,7 @@ fn minor(flags: &Parsed) -> Result<u32> {
     let text = flags.text("kubernetes-version");
     match text.split('.').map(|number| number.parse::<u32>().ok()).collect::<Vec<_>>()[..] {
         [Some(_), Some(minor), Some(_)] => Ok(minor),
-        _ if text == "master" => Ok(DEFAULT),
+        _ if text == "master" => Ok(NEWEST),
         _ => bail!(
             "invalid value {text:?} for flag -kubernetes-version: {text} is not a valid version. Valid values are \
              \"master\" (default) or full version x.y.z (e.g. \"1.27.2\")"

@@ -8,10 +8,7 @@ use std::{
 };
 
 use anyhow::{Result, anyhow, bail, ensure};
-use apimachinery::{
-    compatibility::{DEFAULT, NEWEST},
-    meta::names,
-};
+use apimachinery::{compatibility::NEWEST, meta::names};
 use configuration::{config::Config, flags::FLAGS};
 use flags::{
     Flag, Parsed, Parser,
@@ -46,7 +43,7 @@ pub(super) const OWN: &[Flag] = &[
     Flag::new("as", Text, "", "The user who applies the documents, such as system:serviceaccount:ci:deployer. Unset: an administrator."),
     Flag::new("as-group", StringArray, "", "A group of that user. Repeat the flag for several groups."),
     Flag::new("namespace", Text, "default", "The namespace of the documents that name none. Also -n."),
-    Flag::new("kubernetes-version", Text, "", "The cluster's version, from 1.33 to 1.38. A patch version is ignored. 1.37 and 1.38 have had no complete comparison with the Go server. Unset: the server's default."),
+    Flag::new("kubernetes-version", Text, "", "The cluster's version, from 1.33 to 1.38. A patch version is ignored. Unset: the newest."),
     Flag::new("print", Bool, "", "Write the accepted objects as they would be stored, including Secrets. The report goes to standard error."),
     Flag::new("output", Text, "text", "The format of the report: text, json, junit, sarif or github. Also -o."),
     Flag::new("verbose", Bool, "", "Also list valid documents and skipped files."),
@@ -173,7 +170,7 @@ pub(super) fn plan(flags: &Parsed) -> Result<Plan> {
     let version =
         flags.arguments().filter(|(flag, _)| ["kubernetes-version", "emulated-version"].contains(flag)).last();
     let version = version.and_then(|(_, version)| minor(version.trim_start_matches("kube=")).ok());
-    plan.version = format!("{}.0", version.unwrap_or_else(|| Minor(DEFAULT).to_string()));
+    plan.version = format!("{}.0", version.unwrap_or_else(|| Minor(NEWEST).to_string()));
     let seconds = flags.int("schema-timeout-seconds");
     ensure!((1..=3600).contains(&seconds), "--schema-timeout-seconds: {seconds} is not between 1 and 3600");
     let catalogue = &mut plan.catalogue;
@@ -197,7 +194,12 @@ pub(super) fn config(flags: &Parsed) -> Result<Config> {
         version.is_none() || !flags.is_given("emulated-version"),
         "--kubernetes-version and --emulated-version mean the same; give only one"
     );
-    arguments.extend(version.as_deref().map(|version| ("emulated-version", version)));
+
+    // The control plane has no store of its own that could name a version.
+    let version = version.unwrap_or_else(|| Minor(NEWEST).to_string());
+    if flags.list("emulated-version").is_empty() {
+        arguments.push(("emulated-version", version.as_str()));
+    }
     arguments.extend(DEFAULTS.into_iter().filter(|(flag, _)| !flags.is_given(flag)));
     Config::from_flags(&flags.with_arguments(arguments)).map_err(|error| anyhow!("{error}"))
 }
@@ -206,7 +208,7 @@ pub(super) fn config(flags: &Parsed) -> Result<Config> {
 fn minor(text: &str) -> Result<String> {
     let rest = text.trim_start_matches('v').strip_prefix("1.");
     let minor =
-        if text == "master" { Some(DEFAULT) } else { rest.and_then(|rest| rest.split('.').next()?.parse().ok()) };
+        if text == "master" { Some(NEWEST) } else { rest.and_then(|rest| rest.split('.').next()?.parse().ok()) };
     let known = minor.filter(|minor| (OLDEST..=NEWEST).contains(minor)).map(|minor| Minor(minor).to_string());
     known
         .ok_or_else(|| anyhow!("--kubernetes-version: {text:?} is not between {} and {}", Minor(OLDEST), Minor(NEWEST)))
