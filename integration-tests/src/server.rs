@@ -36,6 +36,8 @@ pub struct Server {
     data: PathBuf,
     arguments: Vec<String>,
     environment: Vec<(String, String)>,
+    /// The value of `--emulated-version`, unless the arguments have that flag.
+    version: Option<String>,
     binary: Option<PathBuf>,
     kubectl: Option<PathBuf>,
     has_default_controllers: bool,
@@ -43,6 +45,14 @@ pub struct Server {
 }
 
 impl Server {
+    /// Like [`Server::start`], for a test that expects the answers of one Kubernetes version.
+    pub fn start_as(version: &str) -> Self {
+        let mut server = Self::prepare();
+        server.set_version(version);
+        server.run();
+        server
+    }
+
     /// Starts a fresh server and waits until it reports ready.
     pub fn start() -> Self {
         let mut server = Self::prepare();
@@ -64,6 +74,7 @@ impl Server {
             data,
             arguments: Vec::new(),
             environment: Vec::new(),
+            version: std::env::var("KUBE_TEST_VERSION").ok(),
             binary: None,
             kubectl: None,
             has_default_controllers: false,
@@ -79,6 +90,17 @@ impl Server {
     /// Sets an environment variable, effective from the next start.
     pub fn set_env(&mut self, name: &str, value: &str) {
         self.environment.push((name.to_owned(), value.to_owned()));
+    }
+
+    /// Names a Kubernetes version, such as `1.36`, for each start whose arguments name none. Such a start does not wait
+    /// for its store.
+    pub fn set_version(&mut self, version: &str) {
+        self.version = Some(version.to_owned());
+    }
+
+    /// Leaves the version to the store, even if `KUBE_TEST_VERSION` names one for all other servers.
+    pub fn use_default_version(&mut self) {
+        self.version = None;
     }
 
     /// Leaves `--controllers` at its default. Otherwise only the controllers named in the arguments run.
@@ -170,6 +192,7 @@ impl Server {
             .args(self.socket.is_none().then(|| format!("--secure-port={}", self.port)))
             .arg(format!("--data-dir={}", self.data().display()))
             .arg(format!("--token-auth-file={}", self.dir.path().join("tokens.csv").display()))
+            .args(self.version_flag())
             .args(&self.arguments)
             .envs(self.environment.clone())
             .stdout(log.try_clone().expect("a handle"))
@@ -184,6 +207,14 @@ impl Server {
         let by_file = self.arguments.iter().any(|argument| argument.starts_with("--authorization-config="));
         let is_off = self.arguments.iter().any(|argument| argument == "--authorization-mode=AlwaysAllow");
         (!by_file && !is_off && !self.has_default_authorizers).then_some("--authorization-mode=RBAC")
+    }
+
+    /// Returns the flag for the version, unless the arguments have it. The server refuses a second one.
+    fn version_flag(&self) -> Option<String> {
+        if self.arguments.iter().any(|argument| argument.starts_with("--emulated-version")) {
+            return None;
+        }
+        self.version.as_ref().map(|version| format!("--emulated-version={version}"))
     }
 
     /// Adds users by appending lines to the token file.

@@ -17,6 +17,8 @@ from .client import ADMIN_TOKEN, HOST, Client, Endpoint, Json, until
 _ports = itertools.count(20000)
 # The time that a healthy process gets to start, on a busy machine.
 START_TIMEOUT = 90
+# For a server beside the stock programs, which are too old for the release that an empty store gets.
+BESIDE_STOCK = "--emulated-version=1.36"
 # Shows who deleted an object that disappeared.
 AUDIT_POLICY = {
     "apiVersion": "audit.k8s.io/v1",

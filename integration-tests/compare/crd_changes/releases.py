@@ -23,7 +23,7 @@ import yaml
 from testbed.client import HOST, Client, Json, Response
 from testbed.definitions import UNPROTECTED
 from testbed.isolation import run_isolated
-from testbed.processes import ApiServer, EtcdMember, write_server_files
+from testbed.processes import BESIDE_STOCK, ApiServer, EtcdMember, write_server_files
 
 CRDS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 LOSS = re.compile(r"(\d+) of \d+ objects lose ((?:\S+, )*\S+) \(such as")
@@ -186,7 +186,7 @@ def main() -> int:
     etcd.start()
     flags = [f"--etcd-servers=http://{HOST}:{etcd.client_port}"]
     go = ApiServer("Go", directory, arguments.peers / "kube-apiserver", flags, is_go=True)
-    ours = ApiServer("ours", directory, arguments.server.resolve(), [])
+    ours = ApiServer("ours", directory, arguments.server.resolve(), [BESIDE_STOCK])
     for server in (go, ours):
         server.start()
         if not server.wait_until(server.is_ready):

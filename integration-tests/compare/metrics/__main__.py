@@ -10,7 +10,7 @@ from pathlib import Path
 from testbed import TESTS
 from testbed.client import HOST, until
 from testbed.isolation import run_isolated
-from testbed.processes import EtcdMember, write_server_files
+from testbed.processes import BESIDE_STOCK, EtcdMember, write_server_files
 
 from . import setup, workload
 from .comparison import Comparison, Scrapes
@@ -34,7 +34,7 @@ def compare(ours: Path, go: Path, directory: Path) -> Comparison:
     flags = [f"--etcd-servers=http://{HOST}:{etcd.client_port}"]
     # With this gate, the Go server cannot count its objects in an old etcd.
     go_flags = [*flags, "--feature-gates=SizeBasedListCostEstimate=false"]
-    sessions = [Session("ours", directory, ours, flags), Session("go", directory, go, go_flags)]
+    sessions = [Session("ours", directory, ours, [*flags, BESIDE_STOCK]), Session("go", directory, go, go_flags)]
     scrapes = []
     for session in sessions:
         setup.prepare(session)

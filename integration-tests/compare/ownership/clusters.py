@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from testbed.client import Client, Json, Response
-from testbed.processes import ApiServer, Process, write_kubeconfig
+from testbed.processes import BESIDE_STOCK, ApiServer, Process, write_kubeconfig
 
 GROUP = "owners.test"
 CONTROLLERS = "garbage-collector-controller,namespace-controller"
@@ -39,7 +39,7 @@ class Cluster:
     """A server, its controllers, and a copy of its objects that watches keep current."""
 
     def __init__(self, name: str, directory: Path, binary: Path, peers: Path | None, controllers: str) -> None:
-        flags = [f"--data-dir={name}", "--disable-admission-plugins=ServiceAccount"]
+        flags = [f"--data-dir={name}", "--disable-admission-plugins=ServiceAccount", BESIDE_STOCK]
         self.server = ApiServer(name, directory, binary, flags)
         self._processes: list[Process] = [self.server]
         if peers:

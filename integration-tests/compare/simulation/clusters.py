@@ -7,7 +7,7 @@ from collections import defaultdict
 from pathlib import Path
 
 from testbed.client import Client, Json, Response, until
-from testbed.processes import START_TIMEOUT, ApiServer, Process, write_kubeconfig
+from testbed.processes import BESIDE_STOCK, START_TIMEOUT, ApiServer, Process, write_kubeconfig
 
 from .views import WAKE_UP, Contents, View
 
@@ -70,7 +70,7 @@ class Cluster:
         self._audit_log = directory / f"{name}-writes.log"
         policy = directory / "writes.json"
         policy.write_text(json.dumps(AUDIT_POLICY))
-        flags = [f"--data-dir={name}", f"--simulate-nodes={len(NODES)}", "--controllers=*"]
+        flags = [f"--data-dir={name}", f"--simulate-nodes={len(NODES)}", "--controllers=*", BESIDE_STOCK]
         flags += [f"--audit-policy-file={policy}", f"--audit-log-path={self._audit_log}"]
         self.server = ApiServer(name, directory, binary, flags)
         self.programs: list[Process] = []

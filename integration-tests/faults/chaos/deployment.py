@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from testbed.client import HOST, SNAPSHOT_PATH, Client, Endpoint
-from testbed.processes import ApiServer, EtcdMember, Process, write_kubeconfig, write_server_files
+from testbed.processes import BESIDE_STOCK, ApiServer, EtcdMember, Process, write_kubeconfig, write_server_files
 
 from .network import Network
 from .objects import CONFIG_MAPS, WIDGETS
@@ -63,6 +63,8 @@ class Deployment:
             if not is_go:
                 flags += [f"--data-dir={name}", *(["--controllers=*"] if topology.controllers == "built-in" else [])]
                 flags += ["--watch-cache-check-interval=5s"]
+                if topology.servers == "mixed" or topology.controllers == "kube-controller-manager":
+                    flags += [BESIDE_STOCK]
             program = peers / "kube-apiserver" if is_go else binary
             self.servers.append(ApiServer(name, directory, program, flags, is_go=is_go))
         self.ours = [server for server in self.servers if not server.endpoint.is_go]

@@ -15,7 +15,7 @@ from testbed.processes import Process
 
 DEFAULTS = (
     "HOST=first.test ADDRESS=192.0.2.1 --authorization-mode=Node,RBAC --token-auth-file=tokens.csv "
-    "--encryption-provider-config=a.json --kubelet-certificate-authority="
+    "--encryption-provider-config=a.json --kubelet-certificate-authority= --emulated-version=1.36"
 )
 NEW_KEY = "-newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes"
 Address = tuple[str, int]

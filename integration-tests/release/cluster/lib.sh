@@ -66,6 +66,8 @@ write_manifest() {
         -e '/volumeMounts:/a\    - {name: data, mountPath: /data}'
         -e '/ volumes:/a\  - {name: data, hostPath: {path: /var/lib/kube-apiserver}}'
     )
+    # An empty store would get a version that is too new for the stock kubelets.
+    [ "$2" != ours ] || edits+=(-e '/^    - kube-apiserver$/a\    - --emulated-version=1.36')
     if [ "$1" != 0 ]; then
         name+=-$1
         edits+=(-e "s,192\.0\.2\.10,$(address "$1"),; s,^  name: kube-apiserver$,  name: $name,")

@@ -15,7 +15,7 @@ from pathlib import Path
 
 from testbed import TESTS
 from testbed.client import HOST, until
-from testbed.processes import EtcdMember, Process
+from testbed.processes import BESIDE_STOCK, EtcdMember, Process
 
 from .load import BALANCER, Credential
 
@@ -63,7 +63,7 @@ class Cluster:
         self._path = f"{binary.parent}:{os.environ['PATH']}"
         self._etcd = EtcdMember("etcd", work)
         self._etcd.configure({"etcd": f"http://{HOST}:{self._etcd.peer_port}"}, "http")
-        flags = f"""{binary}
+        flags = f"""{binary} {BESIDE_STOCK}
             --kubelet-preferred-address-types=InternalIP --tls-san=192.0.2.99"""
         if uses_etcd:
             flags += f" --etcd-servers=http://{HOST}:{self._etcd.client_port} --shutdown-delay-duration=5s"

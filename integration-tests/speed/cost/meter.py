@@ -53,6 +53,8 @@ class Meter:
         self._socket = str(directory / "allocations")
         self._numbers = itertools.count()
         flags = ["--data-dir=data", "--disable-admission-plugins=ServiceAccount", *PROFILES["all"]]
+        # The profile and the generated objects are those of this release.
+        flags += ["--emulated-version=1.36"]
         command = ["env", f"ALLOCATIONS_SOCKET={self._socket}", *command, *flags]
         self.server = Server("server", directory, 20001, command, is_access=False)
         self.server.start()

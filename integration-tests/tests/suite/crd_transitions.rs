@@ -57,6 +57,7 @@ fn patch(server: &Server, path: &str, patch: Value) -> Value {
 
 fn server_on(url: &str) -> Server {
     let mut server = Server::prepare();
+    server.set_version("1.36"); // so that a start does not wait for etcd
     server.set_arguments(&[&format!("--etcd-servers={url}"), "--endpoint-reconciler-type=none"]);
     server.run();
     server

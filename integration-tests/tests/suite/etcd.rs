@@ -61,6 +61,7 @@ fn an_etcd_that_cannot_be_reached_is_said_once_and_does_not_hold_up_the_end() {
     let mut etcd = Etcd::start();
     etcd.kill();
     let mut server = Server::prepare();
+    server.set_version("1.36"); // so that a start does not wait for etcd
     server.set_arguments(&[&format!("--etcd-servers={}", etcd.url())]);
     let lost = "etcd is unreachable";
     server.run_until(|line| line.contains(lost));

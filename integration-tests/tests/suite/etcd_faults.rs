@@ -25,6 +25,7 @@ const KEYS: &str = "/registry/configmaps/default";
 
 fn server_on(servers: &str, more: &[&str]) -> Server {
     let mut server = Server::prepare();
+    server.set_version("1.36"); // so that a start does not wait for etcd
     server.set_arguments(&[&[format!("--etcd-servers={servers}").as_str()], more].concat());
     server.run();
     server

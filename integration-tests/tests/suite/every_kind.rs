@@ -126,7 +126,7 @@ fn call(words: &[&str]) -> Vec<String> {
 #[test]
 #[ignore = "needs kubectl"]
 fn kubectl_makes_lists_and_describes_an_object_of_every_kind() {
-    let server = Server::start();
+    let server = Server::start_as("1.36"); // the samples are of that release's kinds
     let served = served(&server);
     let mut made = made_by_file();
     made.insert(("certificates.k8s.io/v1".into(), "CertificateSigningRequest".into()));

@@ -12,7 +12,7 @@ fn contains(text: &str, parts: &[&str]) {
 #[ignore = "needs kubectl"]
 fn kubectl_looks_around() {
     with_each_kubectl(|server| {
-        contains(&server.kubectl(&["version"]), &["Server Version: v1.36"]);
+        contains(&server.kubectl(&["version"]), &["Server Version: v1.38"]);
         contains(&server.kubectl(&["cluster-info"]), &["control plane", "is running at"]);
         contains(&server.kubectl(&["api-versions"]), &["apps/v1", "batch/v1", "apiregistration.k8s.io/v1", "\nv1\n"]);
         contains(&server.kubectl(&["api-resources"]), &["deployments", "deploy", "configmaps", "cm", "apiservices"]);

@@ -216,6 +216,7 @@ fn who_may_only_read_runs_no_commands() {
     assert_eq!(["GET", "POST"].map(|method| upgrade(&strict, method).status), [101, 101]);
 
     let mut lax = Server::prepare();
+    lax.set_version("1.36"); // 1.38 locks the gate
     lax.set_arguments(&[Kubelet::UNVERIFIED, "--feature-gates=AuthorizePodWebsocketUpgradeCreatePermission=false"]);
     lax.run();
     let lax = with_node(lax, &own_address(), port);

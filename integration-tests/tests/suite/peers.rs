@@ -28,11 +28,13 @@ fn what_only_a_peer_serves_is_asked_of_it() {
     let etcd = Etcd::start();
     let store = format!("--etcd-servers={}", etcd.url());
     let mut server = Server::prepare();
+    server.set_version("1.36"); // the last release with the peer's API
     server.set_arguments(&[&store]);
     server.run(); // to generate its CAs
     server.terminate();
     let (mut peer, pki) = (Server::prepare(), server.data().join("pki"));
     let proxies = format!("--requestheader-client-ca-file={}", pki.join("front-proxy-ca.crt").display());
+    peer.set_version("1.36");
     peer.set_arguments(&[&store, &proxies, "--runtime-config=networking.k8s.io/v1beta1=true"]);
     peer.run();
     let (ca_file, ca) = (server.dir().join("peer-ca.crt"), peer.data().join("pki/ca.crt"));

@@ -214,6 +214,7 @@ fn responses_are_read_as_go_reads_them() {
         move |path, review| respond(&script, path, &review)
     });
     let (mut ours, etcd) = (Server::prepare(), Etcd::start());
+    ours.set_version("1.36"); // the nearest to the Go server
     let flags = flags(ours.dir(), &webhook);
     let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
     ours.set_arguments(&flags);

@@ -175,8 +175,11 @@ fn what_is_approved_is_signed_and_believed() {
 #[test]
 #[ignore = "needs kubectl"]
 fn the_authority_is_published_where_there_are_bundles() {
-    let server =
-        server(&["--feature-gates=ClusterTrustBundle=true", "--runtime-config=certificates.k8s.io/v1beta1=true"]);
+    let server = server(&[
+        "--emulated-version=1.36",
+        "--feature-gates=ClusterTrustBundle=true",
+        "--runtime-config=certificates.k8s.io/v1beta1=true",
+    ]);
     let bundle = || {
         let field = "--field-selector=spec.signerName=kubernetes.io/kube-apiserver-serving";
         server.kubectl(&["get", "clustertrustbundles", field, "-o", "jsonpath={.items[*].spec.trustBundle}"])

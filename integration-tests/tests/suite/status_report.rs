@@ -383,6 +383,7 @@ fn failing_readiness_is_a_problem() {
 #[test]
 fn unsynced_caches_are_not_checked() {
     let (mut server, url) = (Server::prepare(), format!("http://127.0.0.1:{}", free_port()));
+    server.set_version("1.36"); // so that a start does not wait for etcd
     server.set_arguments(&[&format!("--etcd-servers={url}")]);
     server.run_until(|line| line.contains("INFO serving"));
     let text = server.request("GET", "/debug/status", None).text();

@@ -143,6 +143,7 @@ fn every_member_defaults_as_in_go() {
 /// Starts our server on etcd with these further flags.
 fn start(etcd: &Etcd, flags: &[&str]) -> Server {
     let mut server = Server::prepare();
+    server.set_version("1.36"); // the tests know that release's defaults
     server.set_arguments(&[&[format!("--etcd-servers={}", etcd.url()).as_str()], flags].concat());
     server.run();
     server

@@ -13,6 +13,7 @@ const BOOTSTRAP_TOKEN: &str = "abcdef.0123456789abcdef";
 /// account's token.
 fn start(etcd: &Etcd) -> (Server, String) {
     let mut server = Server::prepare();
+    server.set_version("1.36"); // so that a start does not wait for etcd
     server.set_arguments(&[&format!("--etcd-servers={}", etcd.url()), "--enable-bootstrap-token-auth"]);
     server.run();
     server.made(&format!("{DEFAULT}/serviceaccounts"), json!({"metadata": {"name": "robot"}}));

@@ -181,6 +181,7 @@ fn lagging_list_has_the_schema_of_its_revision() {
 
 fn check_restarts(store: &[&str]) {
     let mut server = Server::prepare();
+    server.set_version("1.36"); // a start without the flag would keep the last version
     server.set_arguments(store);
     server.run();
     populate(&server);

@@ -60,6 +60,7 @@ fn the_etcd_client_certificate_is_reloaded() {
         "--etcd-servers={url} --etcd-cafile={{dir}}/ca --etcd-certfile={{dir}}/own --etcd-keyfile={{dir}}/own \
          --etcd-prefix=/other --storage-backend=etcd3"
     ));
+    server.set_version("1.36"); // so that a start does not wait for etcd
     write(&server, "ca", &clients.pem());
     write(&server, "etcd", &pair(&clients.issue("member", &[], &["127.0.0.1"])));
     write(&server, "own", &untrusted());

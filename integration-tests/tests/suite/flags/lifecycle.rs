@@ -16,6 +16,7 @@ fn without_etcd(flags: &str) -> Server {
     let mut server = prepare(&format!(
         "--etcd-servers=http://127.0.0.1:1 --etcd-healthcheck-timeout=100ms --etcd-readycheck-timeout=100ms {flags}"
     ));
+    server.set_version("1.36"); // so that a start does not wait for etcd
     server.run_until(|line| line.contains("serving"));
     server
 }

@@ -161,6 +161,7 @@ fn server_that_has_run_on_etcd_since_starts() {
     ];
     for embedded in variants {
         let (mut server, on_etcd) = (Server::prepare(), [embedded, &[&servers]].concat());
+        server.set_version("1.36"); // as the earlier releases
         visit(&mut server, embedded, "a");
         visit_unrecorded(&mut server, &on_etcd, "b");
         visit(&mut server, embedded, "c");

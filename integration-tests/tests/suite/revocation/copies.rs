@@ -80,6 +80,7 @@ fn restores_keep_revocations() {
 #[ignore = "needs etcd"]
 fn replicas_share_revocations() {
     let (mut first, mut second, mut etcd) = (Server::start(), Server::prepare(), Etcd::start());
+    second.set_version("1.36"); // so that a start does not wait for etcd
     let flag = format!("--etcd-servers={}", etcd.url());
     let [early, late, other] = ["early", "late", "other"].map(|user| issue(&first, user));
     first.terminate();

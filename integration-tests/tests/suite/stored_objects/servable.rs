@@ -41,6 +41,7 @@ impl Served {
 
 fn start(arguments: &[&str]) -> Client {
     let mut server = Server::prepare();
+    server.set_version("1.36"); // the samples are of that release's kinds
     server.set_arguments(arguments);
     server.run();
     Client(server)
