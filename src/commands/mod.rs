@@ -32,6 +32,7 @@ use std::{
 
 use ::flags::{Flag, FlagError, Parsed};
 use anyhow::{Context as _, Result, anyhow, ensure};
+use apimachinery::compatibility::NEWEST;
 use assembly::build_info;
 use configuration::{
     VERSION, config,
@@ -185,7 +186,7 @@ fn server(arguments: impl Iterator<Item = OsString>, length: help::Length) -> Re
         });
     }
     match flags.text("version").as_str() {
-        "raw" => print(&format!("{}\n", build_info::build(VERSION, Versions::default()).raw())),
+        "raw" => print(&format!("{}\n", build_info::build(VERSION, Versions::emulating(NEWEST)).raw())),
         // Either unset or the version to report.
         text if text.is_empty() || text.starts_with('v') => serve(&flags),
         _ => print(&format!("Kubernetes {VERSION}\n")),

@@ -115,7 +115,7 @@ fn failed_validations_are_recorded_together() {
 
 #[test]
 fn what_is_refused_and_what_lasts_is_recorded_too() {
-    let server = audited(&[]);
+    let server = audited(&["--emulated-version=1.36"]); // later releases answer an unknown path with a Status
     let get = |path: &str, token: &str| {
         let request = format!(
             "GET {path} HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer {token}\r\nAudit-ID: own\r\nConnection: close\r\n\r\n"

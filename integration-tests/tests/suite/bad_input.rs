@@ -9,7 +9,7 @@ use integration_tests::{Server, binary, free_port, isolated, raw, send};
 
 #[test]
 fn malformed_requests_are_refused_and_the_server_goes_on() {
-    let server = Server::start();
+    let server = Server::start_as("1.36"); // later releases answer an unknown path with a Status
     let port = server.port();
     let path = "/api/v1/namespaces/default/configmaps";
     let check = |content_type: &str, body: &[u8], status: u16, text: &str| {

@@ -23,6 +23,7 @@ fn public_viewers_inherit_from_discovery() {
 #[test]
 fn flags_relax_addresses_and_paginate_lists() {
     let mut server = Server::prepare();
+    server.set_version("1.36"); // 1.38 locks the gate
     server.set_arguments(&["--watch-cache=false", "--feature-gates=StrictIPCIDRValidation=false"]);
     server.run();
     let page = server.request("GET", "/api/v1/namespaces?limit=2&resourceVersion=0", None).json();

@@ -97,7 +97,9 @@ fn short_help_fits_a_screen() {
 fn version_matches_written_formats() {
     let report: Value = serde_json::from_str(&printed(&["version", "-o", "json"])).expect("JSON");
     let text = printed(&["version"]);
-    let server = Server::start();
+    let mut server = Server::prepare();
+    server.use_default_version();
+    server.run();
     let page = server.request("GET", "/version", None).json();
     for (ours, theirs) in [("commit", "gitCommit"), ("treeState", "gitTreeState"), ("kubernetesVersion", "gitVersion")]
     {

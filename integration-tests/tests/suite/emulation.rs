@@ -21,6 +21,7 @@ fn start(arguments: &[&str]) -> Server {
 #[test]
 fn version_flag_names_emulated_patch() {
     let mut server = Server::prepare();
+    server.use_default_version();
     server.set_arguments(&["--version=v1.34.3"]);
     let refusal = server.run_in_vain();
     assert!(refusal.contains("or major/minor of --emulated-version"), "{refusal}");
@@ -229,7 +230,7 @@ fn addresses_are_written_down_twice_while_older_servers_look_for_them() {
 
 #[test]
 fn a_shard_of_a_list_is_the_part_that_is_asked_for() {
-    let server = start(&["--feature-gates=ShardedListAndWatch=true"]);
+    let server = start(&["--emulated-version=1.36", "--feature-gates=ShardedListAndWatch=true"]);
     for i in 0..8 {
         let object = json!({"metadata": {"name": format!("c{i}")}});
         assert_eq!(server.request("POST", CONFIGMAPS, Some(&object)).status, 201);
@@ -357,7 +358,7 @@ fn a_service_range_may_be_too_large_for_a_bitmap_by_default() {
 
 #[test]
 fn a_driver_counts_changes_of_its_spec_but_not_of_dropped_fields() {
-    let server = start(&[]);
+    let server = start(&["--emulated-version=1.36"]); // later releases keep the second field
     let drivers = "/apis/storage.k8s.io/v1/csidrivers";
     let mut driver = server.made(drivers, json!({"metadata": {"name": "d"}, "spec": {}}));
     for field in ["podInfoOnMount", "preventPodSchedulingIfMissing"] {

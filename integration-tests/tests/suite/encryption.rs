@@ -35,6 +35,7 @@ impl Encrypted {
 
     fn start_with(arguments: &[&str], rules: &[(&str, &str)]) -> Encrypted {
         let mut server = Server::prepare();
+        server.set_version("1.36"); // later releases word the errors of unreadable objects differently
         let file = server.dir().join("encryption.yaml");
         let own = format!("--encryption-provider-config={}", file.display());
         server.set_arguments(&[&[own.as_str()], arguments].concat());

@@ -30,6 +30,7 @@ fn an_environment_serves_its_administrator_and_ends_when_told() {
     let (temp, home) = (tempfile::tempdir().expect("a folder"), tempfile::tempdir().expect("a folder"));
     let environment = Environment::start(&Assets::built(), temp.path(), 0);
     let run = |arguments: &[&str]| kubectl(&environment, home.path(), arguments);
+    assert!(run(&["get", "--raw", "/version"]).contains(r#""gitVersion": "v1.38."#));
     run(&["create", "namespace", "demo"]);
     run(&["-n", "demo", "create", "configmap", "settings", "--from-literal=colour=green"]);
     assert_eq!(run(&["-n", "demo", "get", "configmap", "settings", "-o", "jsonpath={.data.colour}"]), "green");
@@ -87,6 +88,7 @@ fn one_variable_gives_a_whole_cluster() {
     let (temp, home) = (tempfile::tempdir().expect("a folder"), tempfile::tempdir().expect("a folder"));
     let environment = Environment::start_with(&Assets::built(), temp.path(), 0, "--simulate-nodes=2");
     let run = |arguments: &[&str]| kubectl(&environment, home.path(), arguments);
+    assert!(run(&["get", "--raw", "/version"]).contains(r#""gitVersion": "v1.38."#));
     run(&["create", "namespace", "demo"]);
     run(&["-n", "demo", "create", "deployment", "web", "--image=web", "--replicas=2"]);
     run(&["-n", "demo", "rollout", "status", "deployment/web", "--timeout=2m"]);

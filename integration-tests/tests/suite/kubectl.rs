@@ -12,7 +12,9 @@ fn contains(text: &str, parts: &[&str]) {
 #[ignore = "needs kubectl"]
 fn kubectl_looks_around() {
     with_each_kubectl(|server| {
-        contains(&server.kubectl(&["version"]), &["Server Version: v1.38"]);
+        let version = server.request("GET", "/version", None).json();
+        let reported = version["gitVersion"].as_str().expect("a version");
+        contains(&server.kubectl(&["version"]), &[&format!("Server Version: {reported}")]);
         contains(&server.kubectl(&["cluster-info"]), &["control plane", "is running at"]);
         contains(&server.kubectl(&["api-versions"]), &["apps/v1", "batch/v1", "apiregistration.k8s.io/v1", "\nv1\n"]);
         contains(&server.kubectl(&["api-resources"]), &["deployments", "deploy", "configmaps", "cm", "apiservices"]);

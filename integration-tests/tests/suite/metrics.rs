@@ -28,7 +28,7 @@ fn total(server: &Server, family: &str, labels: &[(&str, &str)]) -> f64 {
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn what_alerts_and_dashboards_select_is_there() {
-    let server = Server::start();
+    let server = Server::start_as("1.38");
     let maps = "/api/v1/namespaces/default/configmaps";
     let made = server.request("POST", maps, Some(&json!({"metadata": {"name": "a"}})));
     assert_eq!(made.status, 201);
@@ -104,7 +104,7 @@ fn what_alerts_and_dashboards_select_is_there() {
     check("process_resident_memory_bytes", &[]);
     check("process_cpu_seconds_total", &[]);
     check("process_start_time_seconds", &[]);
-    check("kubernetes_build_info", &[("major", "1"), ("minor", "36")]);
+    check("kubernetes_build_info", &[("major", "1"), ("minor", "38")]);
     // Nonexistent resources have no series, since clients control their names.
     assert!(!metrics.contains("nothings"), "{metrics}");
 }
@@ -167,6 +167,7 @@ fn servers_whose_certificates_are_believed_no_more_are_told_of() {
 #[test]
 fn disabled_families_are_counted() {
     let mut server = Server::prepare();
+    server.set_version("1.36"); // later releases hide some families
     server.set_arguments(&["--disabled-metrics=apiserver_response_sizes,watch_cache_capacity"]);
     server.run();
     assert_eq!(server.metric("disabled_metrics_total"), 2.0);

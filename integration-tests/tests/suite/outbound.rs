@@ -73,6 +73,7 @@ fn environment_selects_proxy() {
     let port = webhook.port();
     let (proxy, address) = Proxy::serve_tcp(move |_| Some(format!("127.0.0.1:{port}")));
     let mut server = Server::prepare();
+    server.set_version("1.36"); // later releases need the Service even with a proxy
     server.set_env("https_proxy", &format!("ann:hunter2@{address}"));
     server.set_env("NO_PROXY", "exempt.default.svc");
     server.run();

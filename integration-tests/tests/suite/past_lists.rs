@@ -34,6 +34,7 @@ fn restart(server: &mut Server) {
     Watch::open(server.port(), &format!("{TEAM}?watch=1")).expect("the cache is ready");
 }
 
+/// Reads a series of 1.36. Later releases give it more labels.
 fn values_read(server: &Server) -> f64 {
     server.metric(r#"apiserver_storage_list_fetched_objects_total{group="",resource="configmaps"}"#)
 }
@@ -73,7 +74,7 @@ fn on(etcd: &Etcd) -> Server {
 
 #[test]
 fn embedded_pages_equal_cached_ones() {
-    check_against_cache(Server::start());
+    check_against_cache(Server::start_as("1.36"));
 }
 
 #[test]
@@ -81,6 +82,7 @@ fn embedded_pages_equal_cached_ones() {
 fn etcd_pages_equal_cached_ones() {
     let etcd = Etcd::start();
     let mut server = on(&etcd);
+    server.set_version("1.36");
     server.run();
     check_against_cache(server);
 }

@@ -68,6 +68,7 @@ fn writers(server: &Server) {
 #[test]
 fn a_kubelet_writes_about_its_own_node_alone() {
     let mut server = Server::prepare();
+    server.set_version("1.36"); // for the wording of the refusals
     server.set_arguments(&["--enable-admission-plugins=NodeRestriction"]);
     server.run();
     account(&server);
@@ -105,7 +106,7 @@ fn a_kubelet_writes_about_its_own_node_alone() {
 
 #[test]
 fn ephemeral_containers_use_only_secrets_that_the_account_lists() {
-    let server = Server::start();
+    let server = Server::start_as("1.36"); // for the wording of the refusal
     account(&server);
     made(&server, PODS, pod("p", json!({})));
     let with = |secret: &str| {

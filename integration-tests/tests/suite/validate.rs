@@ -217,6 +217,20 @@ fn unserved_kinds_say_why() {
 }
 
 #[test]
+fn version_is_the_newest_unless_named() {
+    let class = "{apiVersion: resource.k8s.io/v1beta1, kind: DeviceClass, metadata: {name: a}}";
+    let cases: [(&[&str], &str); 4] = [
+        (&[], "removed in v1.38"),
+        (&["--kubernetes-version=master"], "removed in v1.38"),
+        (&["--kubernetes-version=1.36"], "served only with --runtime-config"),
+        (&["--emulated-version=1.37"], "served only with --runtime-config"),
+    ];
+    for (flags, reason) in cases {
+        check(&format!("{class} # error: {reason}"), flags);
+    }
+}
+
+#[test]
 fn flags_change_verdicts() {
     let unknown = "{apiVersion: v1, kind: ConfigMap, metadata: {name: a}, dta: {}}";
     check(&format!("{unknown} # warning: dta"), &["--strict=false"]);

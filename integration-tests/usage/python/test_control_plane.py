@@ -31,6 +31,10 @@ class ControlPlaneTest(unittest.TestCase):
         path.write_text(content)
         return path
 
+    def test_default_version(self) -> None:
+        with ControlPlane() as prepared, prepared.fork() as plane:
+            self.assertEqual(client.VersionApi(plane.client).get_code().minor, "38")
+
     def test_version(self) -> None:
         with ControlPlane(version="1.37") as prepared, prepared.fork() as plane:
             self.assertEqual(client.VersionApi(plane.client).get_code().minor, "37")

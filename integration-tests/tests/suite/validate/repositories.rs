@@ -191,6 +191,7 @@ fn link_behaves_as_kubeconform() {
     );
     tree.write("cut.yaml", "{apiVersion: v1, kind: ConfigMap, metadata: {name: a}}\n...\ndata: 1");
     tree.write("class.yaml", "{apiVersion: v1, kind: Pod, metadata: {name: a}, spec: {priorityClassName: a, containers: [{name: a, image: a}]}}");
+    tree.write("newest.yaml", "{apiVersion: v1, kind: Pod, metadata: {name: a}, spec: {podNetwork: Default, containers: [{name: a, image: a}]}}");
     let link = tree.0.path().join("kubeconform");
     std::os::unix::fs::symlink(integration_tests::binary(), &link).expect("a link");
     for (line, status, words) in [
@@ -204,6 +205,8 @@ fn link_behaves_as_kubeconform() {
         ("-n=8 -strict a.yaml", 1, "a.yaml - Deployment web is invalid: "),
         ("-strict -output json a.yaml", 1, r#""path": "/spec/template/spec/containers/0/typo""#),
         ("-kubernetes-version 1.20.0 -output tap a.yaml", 0, "ok 2 - a.yaml (apps/v1/Deployment//web)\n1..2\n"),
+        ("-strict -summary newest.yaml", 0, "Valid: 1, "),
+        ("-strict -kubernetes-version 1.37.0 newest.yaml", 1, r#"unknown field "spec.podNetwork""#),
         ("b.yaml", 1, "b.yaml - failed validation: lstat b.yaml: no such file or directory\n"),
         ("-xyz", 1, "flag provided but not defined: -xyz\nUsage: "),
     ] {

@@ -246,6 +246,14 @@ async fn mistakes_are_typed_errors() {
 }
 
 #[tokio::test]
+async fn default_version_is_the_newest() {
+    let _shared = PROCESS.read().await;
+    let plane = ControlPlane::start().await.expect("it starts");
+    let version = client(&plane).await.apiserver_version().await.expect("a version");
+    assert_eq!(version.git_version, kube_apiserver::VERSION);
+}
+
+#[tokio::test]
 async fn releases_share_a_process() {
     let _shared = PROCESS.read().await;
     let planes = join_all(["1.37", "1.36"].map(|version| ControlPlane::builder().version(version).start())).await;
