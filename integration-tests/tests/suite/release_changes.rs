@@ -119,7 +119,7 @@ fn loopback_is_not_advertised() {
 
 #[test]
 fn watch_lists_are_compressed() {
-    let (older, newer) = (start(&[]), start(&[NEWER]));
+    let (older, newer) = (start(&["--emulated-version=1.36"]), start(&[NEWER]));
     let large = "x".repeat(200_000);
     newer.made(CONFIGMAPS, json!({"metadata": {"name": "large"}, "data": {"k": large}}));
     let watch = |(server, query, encoding): (&Server, &str, &str)| {
