@@ -68,6 +68,7 @@ fn check_against_cache(mut server: Server) {
 
 fn on(etcd: &Etcd) -> Server {
     let mut server = Server::prepare();
+    server.set_version("1.36");
     server.set_arguments(&[&format!("--etcd-servers={}", etcd.url())]);
     server
 }
@@ -82,7 +83,6 @@ fn embedded_pages_equal_cached_ones() {
 fn etcd_pages_equal_cached_ones() {
     let etcd = Etcd::start();
     let mut server = on(&etcd);
-    server.set_version("1.36");
     server.run();
     check_against_cache(server);
 }

@@ -31,7 +31,7 @@ fn every_scenario_goes_as_it_is_written() {
     let (mut chosen, only) = (all(), std::env::var("KUBE_ONLY_SCENARIOS").unwrap_or_default());
     chosen.retain(|(file, one)| format!("{file}.http: {}", one.title).contains(&only));
     assert!(!chosen.is_empty(), "no scenario has {only:?} in its file's name or its title");
-    let server = Server::start();
+    let server = Server::start_as("1.36"); // the release whose answers they have
     let play = |(file, one): (String, Scenario)| {
         let why = one.play(&target(server.port()), &format!("{file}-{}", one.line)).err()?;
         Some(format!("{file}.http: {}: {why}", one.title))
@@ -43,6 +43,7 @@ fn every_scenario_goes_as_it_is_written() {
 #[test]
 fn rules_follow_their_feature_gates() {
     let mut server = Server::prepare();
+    server.set_version("1.36"); // the release whose gates these are
     server.set_arguments(&[
         "--feature-gates=DRANodeAllocatableResources=true,DRAListTypeAttributes=true,DRAConsumableCapacity=false",
         "--feature-gates=ContainerRestartRules=false,RestartAllContainersOnContainerExits=false",

@@ -161,8 +161,9 @@ fn older_protocols_are_the_kubelets() {
 
 #[test]
 fn the_gates_say_who_speaks_websocket() {
+    const UNLOCKED: &str = "--emulated-version=1.36"; // 1.38 locks these gates
     let (server, kubelet) =
-        started(&["--feature-gates=TranslateStreamCloseWebsocketRequests=false,PortForwardWebsockets=false"]);
+        started(&[UNLOCKED, "--feature-gates=TranslateStreamCloseWebsocketRequests=false,PortForwardWebsockets=false"]);
     let command = exec(&["cat"], "stdout=true");
     let forward = format!("{POD}/portforward");
     let tunnel = "SPDY/3.1+portforward.k8s.io";
@@ -174,7 +175,7 @@ fn the_gates_say_who_speaks_websocket() {
 
     let declared = json!({"status": {"declaredFeatures": ["ExtendWebSocketsToKubelet"]}});
     for (gate, passes) in [("true", true), ("false", false)] {
-        let (server, kubelet) = started(&[&format!("--feature-gates=ExtendWebSocketsToKubelet={gate}")]);
+        let (server, kubelet) = started(&[UNLOCKED, &format!("--feature-gates=ExtendWebSocketsToKubelet={gate}")]);
         assert_eq!(server.request("PATCH", "/api/v1/nodes/n/status", Some(&declared)).status, 200);
         let opened = WebSocket::open(server.port(), &command, V5).map(|mut socket| socket.channels());
         assert_eq!(opened.is_err(), passes, "this kubelet says more than is true");

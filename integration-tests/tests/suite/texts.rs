@@ -22,7 +22,7 @@ fn starts(reply: &Reply, with: &str) {
 
 #[test]
 fn discovery_has_the_order_of_gos_structs() {
-    let server = Server::start();
+    let server = Server::start_as("1.36"); // the release whose texts these are
     let core = get(&server, "/api/v1", "");
     starts(
         &core,
@@ -167,7 +167,7 @@ fn a_version_that_is_none_is_passed_over_by_a_post_and_refused_by_what_could_hav
 
 #[test]
 fn other_kinds_in_a_body_are_unknown_or_unreadable_or_another_type_in_this_order() {
-    let server = Server::start();
+    let server = Server::start_as("1.36"); // the release whose texts these are
     let config_maps = "/api/v1/namespaces/default/configmaps";
     let definitions = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
     let core = "scheme \"pkg/api/legacyscheme/scheme.go:30\"";

@@ -26,6 +26,7 @@ fn configure(file: &Path, letter: char) {
 /// Starts a server that has lost the key for `count` Secrets, named `lost0` and so on. `well` remains readable.
 fn with_lost(count: usize, gate: bool) -> Server {
     let mut server = Server::prepare();
+    server.set_version("1.36"); // later releases have the gate on
     let file = server.dir().join("encryption.yaml");
     let flag = format!("--encryption-provider-config={}", file.display());
     configure(&file, 'a');

@@ -355,7 +355,7 @@ fn a_webhook_that_matches_equivalents_gets_the_version_that_it_knows() {
 
 #[test]
 fn reviews_and_what_is_posted_to_objects_are_admitted_like_new_objects() {
-    let server = Server::start();
+    let server = Server::start_as("1.36"); // later releases keep reviews from webhooks
     let seen = Arc::new(Mutex::new(Vec::new()));
     let webhook = {
         let seen = seen.clone();

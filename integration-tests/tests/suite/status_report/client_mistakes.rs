@@ -22,7 +22,7 @@ fn check(server: &Server, what: &str, request: impl Fn() -> u16 + Sync) {
 
 #[test]
 fn bad_requests_are_no_problem() {
-    let server = Server::start();
+    let server = Server::start_as("1.36"); // later releases give some of them no 5xx
     let make = |plural: &str, spec| {
         server.made(&format!("{NAMESPACE}/{plural}"), json!({"metadata": {"name": "a"}, "spec": spec}));
     };

@@ -241,6 +241,7 @@ spec: {path: ./web, sourceRef: {kind: ExternalArtifact, name: apps}, postBuild: 
 
 #[test]
 fn gates_come_from_the_servers_configuration() {
+    const RENDER: &str = "--render --kubernetes-version=1.36"; // later releases have the gate on
     let tree = Tree::new(
         "
 == a.yaml
@@ -258,12 +259,9 @@ fn gates_come_from_the_servers_configuration() {
         ("kube-apiserver-arg:\n- feature-gates=GATES", &[]),
     ] {
         tree.write("nodes/control.yaml.j2", &text.replace("GATES", "HPAScaleToZero=true,Gone=true"));
-        assert_eq!(
-            tree.finds("--render", expected)["notes"].to_string().contains("control.yaml.j2"),
-            expected.is_empty()
-        );
+        assert_eq!(tree.finds(RENDER, expected)["notes"].to_string().contains("control.yaml.j2"), expected.is_empty());
     }
-    tree.finds("--render --feature-gates=", refused);
+    tree.finds(&format!("{RENDER} --feature-gates="), refused);
 }
 
 #[test]
