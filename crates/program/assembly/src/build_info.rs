@@ -4,7 +4,7 @@ use apimachinery::meta::{TimeForm, Timestamp};
 use generic_server::pages::Build;
 use registry::features::Versions;
 
-/// The release's tag, such as `v1.36.2-20270115`. It is empty unless this build is known to be a release.
+/// The release's tag, such as `v1.38.0-20270115`. It is empty unless this build is known to be a release.
 pub const RELEASE: &str = env!("BUILD_RELEASE");
 
 /// Returns the build information, with the reported, emulated and compatibility versions.
