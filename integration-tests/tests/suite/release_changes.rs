@@ -109,7 +109,7 @@ fn colliding_header_names_get_431() {
 
 #[test]
 fn watch_lists_are_compressed() {
-    let (older, newer) = (start(&[]), start(&[NEWER]));
+    let (older, newer) = (start(&["--emulated-version=1.36"]), start(&[NEWER]));
     let large = "x".repeat(200_000);
     newer.made(CONFIGMAPS, json!({"metadata": {"name": "large"}, "data": {"k": large}}));
     let watch = |(server, query, encoding): (&Server, &str, &str)| {
