@@ -112,6 +112,7 @@ changes! {
     EphemeralNameReuse: 38, // a new ephemeral container may not take the name of a container's status
     LimitOnlyResources: 38, // `swap` and `pids` have limits but no requests
     NewControllerTemplateWarnings: 38, // a ReplicationController's update warns of the new template
+    OCIProfileHasNoAnnotation: 38, // a seccomp profile of that type contradicts any seccomp annotation
     QOSFromComputeResources: 38, // pod-level resources decide the QoS class only if they name CPU or memory
     SchedulingFieldsNamedMutable: 38, // the refusal of a pod update lists what a gated pod may change
     StagedResizeChecks: 38, // a resize's amounts are checked first, and the node's support not at all
@@ -142,6 +143,7 @@ changes! {
     // The rules of other groups, and their controllers.
     AttachRequiredNamed: 38, // a CSIDriver's errors no longer say `attachedRequired`
     CertificateGenerations: 38, // ClusterTrustBundles and PodCertificateRequests have a generation
+    DeclaredMetadataErrors: 38, // custom resources, CRDs and APIServices get those of the declared rules
     DeclaredRulesAlone: 38, // rules whose declared twins are stable are no longer written by hand
     DelegationAnnotations: 38, // the annotations that name a Workload are validated, immutable and not inherited
     DeploymentStatusAfterFailure: 38, // the counts are reported although a ReplicaSet could not be scaled
@@ -150,6 +152,7 @@ changes! {
     JobUpdateValidatedOnce: 37, // so its generated labels and selector are no longer checked
     MLDSAInKeyTypeError: 38, // among the key types of a PodCertificateRequest's stub
     MoreStorageHealthStates: 38, // a CSINode's storage may be healthy or unknown, and must say which
+    NamedFailureRules: 38, // an error that shows a Job's failure policy has each rule's name
     OwnedPlaceholderSlice: 38, // a recreated Service does not keep its predecessor's empty EndpointSlice
     PlainSigningRequestUpdate: 38, // an update of a CSR itself checks only its metadata
     RequiredCapacityClass: 38, // a CSIStorageCapacity's empty class name is required, not invalid
@@ -181,9 +184,11 @@ changes! {
     AdmissionSchemesMoved: 38, // errors in admission files name other lines of upstream's source
     InvalidVersionInGet: 38, // a malformed resourceVersion gets a 422, not a 500
     NamedRefusalReasons: 37, // each reason starts with the name of its authorizer
+    PartialStrategicPatch: 38, // it rewrites only the top-level fields that it names
     RevisedDefaultRoles: 38, // for kube-proxy, and for the controllers of jobs, pod groups and evictions
     RevisedMetrics: 38, // webhook counters end in `_total`, storage errors have a reason, and more families are beta
     ScaleMetadataIgnored: 37, // a Scale's labels, annotations, finalizers and owners are not validated
+    ScaleSchemeMoved: 38, // errors name another line of upstream's source
     ShardSelectorBadRequest: 38, // an invalid one gets a 400, not a 500
     StaticWebhookOrder: 38, // `staticOrder` in a webhook plugin's configuration
     StatusForUnknownPaths: 38, // instead of plain text
