@@ -151,7 +151,8 @@ fn gvk(GvkRef { group, version, kind }: GvkRef<'_>) -> Value {
 }
 
 /// Types whose field order differs between Go and protobuf.
-const REORDERED: [(&str, &[&str]); 3] = [
+const REORDERED: [(&str, &[&str]); 4] = [
+    ("CertificateSigningRequestSpec", &["request", "signerName", "usages"]),
     ("HTTPIngressPath", &["pathType", "backend"]),
     ("CustomResourceDefinitionNames", &["plural", "kind"]),
     ("APIResource", &["name", "singularName", "namespaced", "kind", "verbs"]),
