@@ -109,3 +109,35 @@ fn stored_is_mask_keeps_working() {
         expect(try_thing(&server, json!({"text": text})), (!is_mask).then_some("failed rule"));
     }
 }
+
+#[test]
+fn metadata_errors_are_those_of_the_declared_rules() {
+    let causes = |reply: Reply| -> Vec<Value> {
+        let listed = reply.json()["details"]["causes"].as_array().cloned().unwrap_or_default();
+        listed.iter().map(|cause| cause["message"].clone()).collect()
+    };
+    let changed = "Invalid value: 1: field is immutable";
+    let as_written = ("Required value: must not be empty", changed);
+    let as_declared = ("Required value", "Invalid value: null: field is immutable");
+    for (version, is_enforced, (missing, changed_again)) in
+        [("1.37", true, as_written), ("1.38", false, as_written), ("1.38", true, as_declared)]
+    {
+        let mut server = Server::prepare();
+        let gate = format!("--feature-gates=DeclarativeValidationBeta={is_enforced}");
+        restart(&mut server, &[format!("--emulated-version={version}").as_str(), gate.as_str()]);
+        define(&server, &[]);
+
+        let mut thing = json!({"apiVersion": "a.test/v1", "kind": "Thing", "metadata": {"name": "t"}});
+        server.made(THINGS, thing.clone());
+        let patch = json!({"metadata": {"deletionGracePeriodSeconds": 1}});
+        let reply = server.request("PATCH", &format!("{THINGS}/t"), Some(&patch));
+        assert_eq!(causes(reply), [changed, changed_again], "{version} {gate}");
+
+        thing["metadata"] = json!({"name": "u", "ownerReferences": [{"apiVersion": "v1", "name": "a", "uid": "a"}]});
+        assert_eq!(causes(server.request("POST", THINGS, Some(&thing)))[0], missing, "{version} {gate}");
+
+        let mut owned = definition(&[]);
+        owned["metadata"]["ownerReferences"] = thing["metadata"]["ownerReferences"].clone();
+        assert_eq!(causes(server.request("POST", crd::PATH, Some(&owned))), [missing], "{version} {gate}");
+    }
+}

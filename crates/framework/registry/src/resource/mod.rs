@@ -3,6 +3,7 @@
 
 mod columns;
 mod conversion;
+mod declared_metadata;
 mod emulation;
 mod enablement;
 mod registered;

@@ -4,14 +4,15 @@ use std::sync::Arc;
 
 use apimachinery::{
     Str, Value,
+    compatibility::Change,
     meta::field_error::FieldError,
     patch::apply::{ResetFields, Versions},
     schema::Schema,
 };
 use auth::User;
 
-use super::KindTraits;
-use crate::features::Features;
+use super::{KindTraits, declared_metadata};
+use crate::features::{FeatureGate, Features};
 
 /// The context of a write that is available to a strategy.
 #[derive(Clone, Copy, Debug)]
@@ -114,14 +115,20 @@ pub trait Strategy: Send + Sync {
         self.validate(cx, new)
     }
 
-    /// Removes the errors in an object's metadata that this strategy's own validation reports in other words.
+    /// Removes the errors in an object's metadata that this strategy's own validation reports in other words. By
+    /// default, it gives them those words instead.
     fn supersede_metadata_errors(
         &self,
-        _cx: &WriteContext<'_>,
+        cx: &WriteContext<'_>,
         _new: &Value,
         _old: Option<&Value>,
-        _errors: &mut Vec<FieldError>,
+        errors: &mut Vec<FieldError>,
     ) {
+        if cx.features.enabled(Change::DeclaredMetadataErrors)
+            && cx.features.enabled(FeatureGate::DeclarativeValidationBeta)
+        {
+            declared_metadata::reword_as_declared(errors);
+        }
     }
 
     /// Prepares a status subresource update, in which only the status and some metadata may change.
