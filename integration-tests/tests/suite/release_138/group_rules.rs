@@ -269,3 +269,19 @@ fn approval_and_denial_exclude_each_other_by_declaration() {
     assert_eq!(refusal.json()["details"]["causes"].as_array().map(Vec::len), Some(1), "{}", refusal.text());
     assert!(refusal.text().contains("must specify at most one of"), "{}", refusal.text());
 }
+
+#[test]
+fn changed_failure_policy_is_shown_with_its_names() {
+    let rule = json!({"action": "Ignore", "onPodConditions": [{"type": "A", "status": "True"}]});
+    let patch = json!({"spec": {"podFailurePolicy": {"rules": [rule]}}});
+    let members = r#""Action":"Ignore","OnExitCodes":null,"OnPodConditions":[{"Type":"A","Status":"True"}]"#;
+    let error = |name: &str| {
+        format!(r#"spec.podFailurePolicy: Invalid value: {{"Rules":[{{{members}{name}}}]}}: field is immutable"#)
+    };
+    for minor in [37, 38] {
+        let release = Release::start(minor, &[]);
+        let spec = json!({"template": template("Never"), "podReplacementPolicy": "Failed"});
+        release.server.made(JOBS, named(json!({"spec": spec})));
+        release.check(("PATCH", &format!("{JOBS}/a"), patch.clone()), 38, &[&error("")], &[&error(r#","Name":null"#)]);
+    }
+}

@@ -4,6 +4,7 @@ use std::collections::HashSet;
 
 use apimachinery::{
     Value,
+    compatibility::Change,
     meta::{BadValue, FieldError, names},
 };
 
@@ -27,10 +28,13 @@ const RULE: &[Member] = &[
     Member("OnPodConditions", "onPodConditions", Go::List(CONDITION)),
 ];
 const POLICY: &[Member] = &[Member("Rules", "rules", Go::List(RULE))];
+const NAMED_RULE: &[Member] = &[RULE[0], RULE[1], RULE[2], Member("Name", "name", Go::Plain)];
+const NAMED_POLICY: &[Member] = &[Member("Rules", "rules", Go::List(NAMED_RULE))];
 
 /// Formats the policy as Go does.
-pub(super) fn shown_policy(policy: &Value) -> BadValue {
-    if policy.is_null() { BadValue::from(Value::Null) } else { shown(policy, POLICY) }
+pub(super) fn shown_policy(policy: &Value, errors: &Errors) -> BadValue {
+    let members = if errors.enabled(Change::NamedFailureRules) { NAMED_POLICY } else { POLICY };
+    if policy.is_null() { BadValue::from(Value::Null) } else { shown(policy, members) }
 }
 
 /// Validates a job spec's pod failure policy.

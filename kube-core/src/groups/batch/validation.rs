@@ -286,7 +286,8 @@ pub(super) fn job_update(_cx: &Cx<'_>, new: &Field<'_>, old: &Field<'_>, errors:
     let failure = spec.at("podFailurePolicy");
     // An empty policy differs from an absent one.
     if !failure.same(&old_spec.at("podFailurePolicy")) || failure.is_set() != old_spec.at("podFailurePolicy").is_set() {
-        failure.invalid_as(failure_policy::shown_policy(failure.value()), IMMUTABLE, errors);
+        let policy = failure_policy::shown_policy(failure.value(), errors);
+        failure.invalid_as(policy, IMMUTABLE, errors);
     }
     for member in ["backoffLimitPerIndex", "managedBy"] {
         spec.at(member).immutable(&old_spec.at(member), errors);

@@ -1,6 +1,6 @@
 //! Validates legacy pod annotations that predate the corresponding fields.
 
-use apimachinery::{Value, config, fields::text, meta::field_error::FieldError};
+use apimachinery::{Value, compatibility::Change, config, fields::text, meta::field_error::FieldError};
 use registry::features::FeatureGate;
 
 use super::{
@@ -131,6 +131,9 @@ fn seccomp_matches(spec: &Field<'_>, annotations: &Value, errors: &mut Errors) {
         let fine: &[&str] = match profile.at("type").text() {
             "Unconfined" => &["unconfined"],
             "RuntimeDefault" => &["runtime/default", "docker/default"],
+            "OCI" if errors.enabled(Change::OCIProfileHasNoAnnotation) => {
+                return profile.at("type").forbidden("seccomp type in annotation and field must match", errors);
+            }
             _ => &[],
         };
         matches(annotation, fine, &profile, "seccomp", errors);
