@@ -58,7 +58,7 @@ async fn past(target: &Target, moment: SystemTime) -> Result<ReadAt, Status> {
 }
 
 /// Returns the state that the resourceVersion selects.
-fn version(target: &Target) -> Result<ReadAt, Status> {
+pub(super) fn version(target: &Target) -> Result<ReadAt, Status> {
     Ok(match target.request.query.get("resourceVersion").unwrap_or("") {
         "" => ReadAt::Latest,
         "0" => ReadAt::Any,

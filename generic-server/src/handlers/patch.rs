@@ -30,8 +30,14 @@ use storage::cache::ReadAt;
 use super::{Target, body, permission::Permitted, transform::View};
 use crate::{memory::Covered, request::Request, response::Response};
 
-/// Where upstream registers the kinds that a custom resource's Scale may have.
-const SCALE_SCHEME: &str = "k8s.io/client-go/scale/util.go:146";
+/// Returns where upstream registers the kinds that a custom resource's Scale may have.
+fn scale_scheme() -> &'static str {
+    if compatibility::Change::ScaleSchemeMoved.applies() {
+        "k8s.io/client-go/scale/util.go:147"
+    } else {
+        "k8s.io/client-go/scale/util.go:146"
+    }
+}
 
 /// The kinds of patches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -199,6 +205,13 @@ impl Document {
         }
     }
 
+    /// Returns whether upstream decodes and encodes a top-level field to apply this strategic merge patch.
+    fn rewrites(&self, field: &str) -> bool {
+        let is_named = |name: &str| name == field || name.starts_with('$');
+        !compatibility::Change::PartialStrategicPatch.applies()
+            || self.patch.as_object().is_some_and(|members| members.keys().any(|name| is_named(name)))
+    }
+
     /// Gives a result what upstream's has because it is patched as text: the notation of raw extensions, and the keys
     /// that an operation's value repeats. Returns the strict decoding errors, if there are such keys.
     pub(super) fn respell(
@@ -209,7 +222,7 @@ impl Document {
         patched: &mut Value,
     ) -> Result<Vec<String>, Status> {
         if self.kind == PatchType::Strategic {
-            raw::forget_immutable_text(patched);
+            raw::forget_immutable_text(patched, |field| self.rewrites(field));
         }
         let text = || match self.kind {
             PatchType::Json => patch::text::of_json_patch(current, &self.text),
@@ -321,7 +334,7 @@ impl Document {
         let found = GvkRef::new(group, version, kind);
         if !Scheme::of_group(wanted.group).knows(found) || kind != wanted.kind {
             let (kind, version) = (quote(kind), quote(text("apiVersion")));
-            let why = format!("no kind {kind} is registered for version {version} in scheme {SCALE_SCHEME:?}");
+            let why = format!("no kind {kind} is registered for version {version} in scheme {:?}", scale_scheme());
             return Err(self.invalid(patched, why));
         }
         if found == wanted { Ok(()) } else { Err(self.other_kind(wanted, found, patched)) }

@@ -30,7 +30,7 @@ use registry::{
 use storage::cache::ReadAt;
 
 use super::{
-    Target, body,
+    Target, body, get,
     patch::{Document, PatchType, unless_missing},
     scale_fields::{SCALE, ScaleFields},
     scale_view::ScaleView,
@@ -149,6 +149,8 @@ pub(super) async fn serve(mut target: Target) -> Result<Response, Status> {
     let paths = Paths::of(&target.entry.row);
     let verb = target.request.info.verb;
     if verb == Verb::Get {
+        // The latest state is new enough for any resourceVersion, which only has to be well-formed.
+        get::version(&target).map_err(|error| target.request.audit.client_error(error))?;
         let info = &target.request.info;
         let object = target.registry.get(&info.namespace, &info.name, ReadAt::Latest).await?;
         let object = target.registry.decode(&object.json())?;

@@ -162,7 +162,12 @@ impl Answered {
             self.audit.took(Layer::Serialize, self.made.elapsed());
         }
         let mut wanted = if self.audit.wants_response() { shown } else { None };
-        if let Some(status) = status.as_ref().filter(|_| self.audit.wants_response()) {
+        // A deletion's `Status` is recorded from the body, since only that has its resourceVersion.
+        let is_whole_success = response.status().is_success() && wanted.is_some();
+        if let Some(status) = &status
+            && self.audit.wants_response()
+            && !is_whole_success
+        {
             wanted = Some(Shown::json(vec![json::encode_document(&status.0.to_value()).into()]));
         }
         self.audit.answered(code, status.map(|status| self.exposure.audited(status.0, &self.audit)));

@@ -1,6 +1,6 @@
 //! What Kubernetes 1.38 changes in the answers of the generic server, and the flags that it adds.
 
-use integration_tests::{Reply, Server, Watch, crd, raw};
+use integration_tests::{Reply, Server, Watch, crd, raw, send};
 use serde_json::{Value, json};
 
 const CONFIGMAPS: &str = "/api/v1/namespaces/default/configmaps";
@@ -139,6 +139,79 @@ fn bad_queries_are_client_errors() {
             assert!(reply.json()["message"].as_str().is_some_and(|text| text.contains(message)), "{}", reply.text());
         }
     }
+}
+
+#[test]
+fn scale_needs_a_well_formed_version() {
+    for (minor, code) in [(37, 500), (38, 422)] {
+        let server = start(minor, &[]);
+        let status = |version: &str| {
+            let path = format!("/apis/apps/v1/namespaces/default/deployments/d/scale?resourceVersion={version}");
+            server.request("GET", &path, None).status
+        };
+        assert_eq!([status("x"), status("0"), status("1")], [code, 404, 404], "1.{minor}");
+    }
+}
+
+#[test]
+fn scale_of_another_kind_names_its_scheme() {
+    for (minor, line) in [(37, "scale/util.go:146"), (38, "scale/util.go:147")] {
+        let server = start(minor, &[]);
+        let mut version = crd::version("v1", true, json!({"type": "object"}));
+        version["subresources"] = json!({"scale": {"specReplicasPath": ".spec.n", "statusReplicasPath": ".status.n"}});
+        server.made(crd::PATH, crd::definition("widgets.example.com", "Widget", "Namespaced", &[version]));
+        server.in_the_end("widgets are served", || server.request("GET", WIDGETS, None).status == 200);
+        server.made(WIDGETS, widget(&json!({"name": "w"})));
+
+        let patch = json!({"kind": "Other", "spec": {"replicas": 1}});
+        let reply = server.request("PATCH", &format!("{WIDGETS}/w/scale"), Some(&patch));
+        assert!(reply.text().contains(line), "{}", reply.text());
+    }
+}
+
+#[test]
+fn strategic_patch_rewrites_only_the_fields_that_it_names() {
+    let revisions = "/apis/apps/v1/namespaces/default/controllerrevisions";
+    let unsorted = br#"{"metadata":{"name":"r"},"data":{"b":1,"a":1}}"#;
+    for (minor, rewrites_all) in [(37, true), (38, false)] {
+        let server = start(minor, &[]);
+        assert_eq!(send(server.port(), "POST", revisions, "application/json", unsorted).expect("a reply").status, 201);
+
+        let path = format!("{revisions}/r?dryRun=All");
+        for (patch, is_rewritten) in [(r#"{"revision":2}"#, rewrites_all), (r#"{"revision":2,"data":{}}"#, true)] {
+            let media_type = "application/strategic-merge-patch+json";
+            let reply = send(server.port(), "PATCH", &path, media_type, patch.as_bytes()).expect("a reply");
+            let is_warned = reply.headers.iter().any(|(name, _)| name == "warning");
+            assert_eq!((reply.status, is_warned), (200, is_rewritten), "1.{minor} {patch}: {}", reply.text());
+        }
+    }
+}
+
+#[test]
+fn audit_event_has_the_version_of_a_deletion() {
+    let mut server = Server::prepare();
+    let policy = server.dir().join("policy.yaml");
+    let rules = "{apiVersion: audit.k8s.io/v1, kind: Policy, rules: [{level: RequestResponse, verbs: [delete]}]}";
+    std::fs::write(&policy, format!("---\n{rules}")).expect("written");
+    server.set_arguments(&[
+        "--emulated-version=1.38",
+        &format!("--audit-policy-file={}", policy.display()),
+        &format!("--audit-log-path={}", server.dir().join("audit.log").display()),
+    ]);
+    server.run();
+
+    server.made(CONFIGMAPS, json!({"metadata": {"name": "c"}}));
+    let path = format!("{CONFIGMAPS}/c");
+    let status = server.request("DELETE", &path, None).json();
+    assert!(status.pointer(VERSION).is_some(), "{status}");
+    assert_eq!(crate::audit::events(&server, &path).last().expect("an event")["responseObject"], status);
+}
+
+#[test]
+fn required_fields_of_a_signing_request_are_in_their_order() {
+    let document = start(38, &[]).request("GET", "/openapi/v3/apis/certificates.k8s.io/v1", None).json();
+    let spec = &document["components"]["schemas"]["io.k8s.api.certificates.v1.CertificateSigningRequestSpec"];
+    assert_eq!(spec["required"], json!(["request", "signerName", "usages"]));
 }
 
 #[test]

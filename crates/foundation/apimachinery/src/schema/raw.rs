@@ -134,9 +134,10 @@ pub fn clear_rewritten(new: &mut Value, old: &Value) {
     }
 }
 
-/// Drops the text of the immutable fields, as upstream's strategic merge patches and applies do. [`carry_over`] restores it.
-pub fn forget_immutable_text(object: &mut Value) {
-    for field in fields_in(object).filter(|field| !field.is_mutable) {
+/// Drops the text of the immutable fields within the top-level fields that `is_rewritten` selects, as upstream's strategic
+/// merge patches and applies do. [`carry_over`] restores it.
+pub fn forget_immutable_text(object: &mut Value, is_rewritten: impl Fn(&str) -> bool) {
+    for field in fields_in(object).filter(|field| !field.is_mutable && is_rewritten(field.path[0])) {
         visit(object, field.path, &|raw| {
             if let Value::Object(members) = raw {
                 *members = Map::from_sorted(members.iter().cloned().collect());

@@ -459,7 +459,7 @@ impl Change for Apply<'_> {
         let mut object = decode::conform_applied(row, kind, object, &mut Vec::new())
             .map_err(|e| decode::refusal(e, Status::unknown_error))?;
         if let Some(current) = current.filter(|_| is_rewritten) {
-            schema::raw::forget_immutable_text(&mut object);
+            schema::raw::forget_immutable_text(&mut object, |_| true);
             // Decoding may have dropped the change, and then no later step sees one.
             warnings.extend(super::as_sent::raw_text_warning(&object, current, self.subresource, true));
         }
