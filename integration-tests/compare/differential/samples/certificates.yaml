@@ -23,10 +23,13 @@ ClusterTrustBundle:
       Jny9Fq/7WiYuTQIhANZUrUiCjR+w5wkJANCHNQRF0CzrX0YKkdSru30mjHrB
       -----END CERTIFICATE-----
 - {metadata: {name: "example.com:a:$name"}, spec: {signerName: example.com/a, trustBundle: *bundle}}
-PodCertificateRequest:
-- spec:
+v1/PodCertificateRequest:
+- &stub
+  spec:
     <<: &pod {signerName: example.com/a, podName: a, podUID: a, serviceAccountName: a, serviceAccountUID: a, nodeName: a, nodeUID: a}
     stubPKCS10Request: MIGLMD8CAQAwDDEKMAgGA1UEAwwBYTAqMAUGAytlcAMhAJFW8aEc4LhMQBDlq4KAHn7ekw1gHvRe2JHQEvznD3ZBoAAwBQYDK2VwA0EAGP7D+visfaaGZyw0x35tmF90IrYZxp+ZXAiBqVaEKwcCyxCrz5nCUfR25vWAiRMVdyJodp0nfTPA17r7DYXSAg==
     unverifiedUserAnnotations: {example.com/a: b}
   status: {conditions: [{type: Denied, status: "True", reason: Because, lastTransitionTime: "2020-01-01T00:00:00Z"}]}
+PodCertificateRequest:
+- *stub
 - spec: {<<: *pod, maxExpirationSeconds: 3600, pkixPublicKey: MCowBQYDK2VwAyEAkVbxoRzguExAEOWrgoAeft6TDWAe9F7YkdAS/OcPdkE=, proofOfPossession: Pu5p+0/W01+4bQ8/iNzrZS7e2tMaei0pGOO1x4EIMgoGhluQqnWoQSWXBEDScm1sQjfWgWagNB1F9GyKjgaTAQ==}

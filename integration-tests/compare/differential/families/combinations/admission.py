@@ -11,8 +11,6 @@ from ...steps import WEBHOOK_REPLIES
 from .version import Version
 
 API = "/apis/admissionregistration.k8s.io"
-# Only v1alpha1 has mutating policies in every release.
-POLICY_PATHS = {"mutating": f"{API}/v1alpha1/mutatingadmission", "validating": f"{API}/v1/validatingadmission"}
 CONFIG_MAPS = {"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["configmaps"]}
 # The Go server loads schemas for mutating policies only every five seconds.
 MUTATING_POLICY_SHARE = 0.25
@@ -153,9 +151,13 @@ class Admission:
 
     def _add_policies(self, sort: str, specs: list[Json], bindings: list[Json]) -> None:
         bindings = [it | {"policyName": f"$name-{number}"} for number, it in enumerate(bindings)]
+        # The releases whose v1 lacks mutating policies all have them in v1alpha1.
+        stable = {it["name"] for it in self._case.session.first_server.get(f"{API}/v1")["resources"]}
+        version = "v1" if f"{sort}admissionpolicies" in stable else "v1alpha1"
         for plural, listed in [("policies", specs), ("policybindings", bindings)]:
+            path = f"{API}/{version}/{sort}admission{plural}"
             for number, spec in enumerate(listed):
-                self._case.set_up(POLICY_PATHS[sort] + plural, {"metadata": {"name": f"$name-{number}"}, "spec": spec})
+                self._case.set_up(path, {"metadata": {"name": f"$name-{number}"}, "spec": spec})
 
 
 def _scalars(version: Version) -> list[tuple[str, str]]:
