@@ -44,6 +44,14 @@ def is_round_trip(given: Input, difference: Difference) -> bool:
     )
 
 
+def is_spec_changed_by_round_trip(given: Input, _: Difference) -> bool:
+    """The Go server has stored the earlier spec after a trip through v1, and that trip changes it."""
+    if not given.before:
+        return False
+    converted = _through_v1(given.before)["spec"]
+    return bool(at(given.stored_by_go, ("spec",)) == converted != given.before["spec"])
+
+
 def prunes_stashed_field(given: Input, difference: Difference) -> bool:
     """Only one server has a field that the applier gives up, and that v1 holds in an annotation.
 

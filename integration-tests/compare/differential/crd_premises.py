@@ -111,6 +111,14 @@ def keeps_managers(given: Input, difference: Difference) -> bool:
     )
 
 
+def is_untracked_by_go(given: Input, difference: Difference) -> bool:
+    """The Go server's object has exactly the earlier managedFields, and one of their versions has another schema."""
+    path = ("metadata", "managedFields")
+    is_review = difference.place.startswith("review.")
+    seen = [request.get("object") for _, request in given.calls] if is_review else given.requested[-1:]
+    return any(at(it, path) == at(given.before, path) for it in seen) and has_narrower_manager(given, difference)
+
+
 def is_hidden_in_unchanged_spec(given: Input, difference: Difference) -> bool:
     """No webhook converts, the write's version shows the same spec as before, and our text is the stored one."""
     if not _keeps_spec(given, given.stored_by_go):

@@ -99,6 +99,12 @@ def _drops_all_owned_metadata(given: Input, difference: Difference) -> bool:
     )
 
 
+def _repeats_metric(given: Input, _: Difference) -> bool:
+    """The Go server's answer, which is the last of the requested objects, lists its metrics twice."""
+    text = at(given.requested[-1], ("metadata", "annotations", "autoscaling.alpha.kubernetes.io/metrics"))
+    return re.search(r"^\[(\{.*\}),.*\1\]$", str(text)) is not None
+
+
 def _breaks(pattern: str, texts: list[Any]) -> bool:
     return not all(re.fullmatch(pattern, str(it)) for it in texts)
 
@@ -148,8 +154,11 @@ PREMISES: dict[str, Premise] = {
     "a manager used that version": crd_premises.has_named_manager,
     "the start time only gains a fraction": _adds_fraction,
     "the managers own only metadata that the request lacks": _drops_all_owned_metadata,
+    "the Go server repeats a metric": _repeats_metric,
     "the first patch has no effect": combination_premises.follows_idle_patch,
     "the Go server only converted the stored object": combination_premises.is_round_trip,
+    "the trip through v1 changes the stored spec": combination_premises.is_spec_changed_by_round_trip,
+    "the Go server leaves the managers as they are, and one has another schema": crd_premises.is_untracked_by_go,
     "the applier gives up a stashed field": combination_premises.prunes_stashed_field,
     "the spec is over 256 KiB": lambda given, _: any(len(json.dumps(it)) > 256 * 1024 for it in given.values("spec")),
 }
