@@ -319,13 +319,13 @@ mod tests {
 
     #[test]
     fn every_type_that_is_named_has_a_line() {
-        for line in TYPES.lines().chain(REVISIONS.iter().flat_map(|(_, types)| types.lines())) {
-            let (_, all) = line.split_once(": ").expect("a name and members");
-            for member in all.split(' ') {
+        let tables = [TYPES].into_iter().chain(REVISIONS.iter().rev().map(|(_, types)| *types));
+        let mut known = std::collections::HashMap::new();
+        for table in tables {
+            known.extend(table.lines().map(|line| line.split_once(": ").expect("a name and members")));
+            for member in known.values().flat_map(|all| all.split(' ')) {
                 let kind = parse(member).2.trim_start_matches("[]").trim_start_matches(['*', '&']);
-                if !matches!(kind, "" | "#" | "!" | "~" | "@") {
-                    assert!(!members(kind).is_empty());
-                }
+                assert!(matches!(kind, "" | "#" | "!" | "~" | "@") || known.contains_key(kind), "{kind}");
             }
         }
     }
