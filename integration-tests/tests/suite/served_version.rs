@@ -331,6 +331,42 @@ fn record_returns_after_etcd_went_back() {
     server.in_the_end("the version is recorded", || recorded(&etcd).as_deref() == Some(NEWEST));
 }
 
+/// A supervisor may start a server while etcd is still empty, before the operator restores it.
+#[test]
+#[ignore = "needs etcd"]
+fn restore_of_etcd_upgrades_no_cluster() {
+    for record in [Some("1.36"), None] {
+        let mut etcd = Etcd::start();
+        let servers = servers_flag(&etcd);
+        let mut server = prepare(&[]);
+        served(&mut server, &[&servers, "--emulated-version=1.36"]);
+        if record.is_none() {
+            etcd.delete(KEY);
+        }
+
+        let data = etcd.dir().join("data");
+        let saved = etcd.dir().join("saved");
+        etcd.kill();
+        fs::rename(&data, &saved).expect("moved");
+        etcd.run();
+        server.set_arguments(&[&servers]);
+        server.run();
+        assert_eq!(version(&server), NEWEST);
+
+        // The restore then takes the revision back.
+        (0..200).for_each(|_| etcd.put("/other", b"a"));
+        etcd.kill();
+        fs::remove_dir_all(&data).expect("removed");
+        fs::rename(&saved, &data).expect("moved");
+        etcd.run();
+        server.in_the_end("it exits", || server.log().contains("etcd was restored with a cluster of Kubernetes 1.36"));
+        server.kill();
+
+        assert_eq!(recorded(&etcd).as_deref(), record);
+        assert_eq!(served(&mut server, &[&servers]), "1.36");
+    }
+}
+
 #[test]
 #[ignore = "needs etcd"]
 fn failed_update_stops_nothing() {

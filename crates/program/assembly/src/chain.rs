@@ -95,7 +95,7 @@ impl Assembled<'_> {
     pub(crate) async fn prepare(self) -> Result<PreparedServer> {
         let Assembled { mut assembly, storage, front, revocation, pipeline_slot, manifests } = self;
         let listener = assembly.listener()?;
-        stores::record_version(assembly.config, &storage.stores.main, assembly.lifecycle).await?;
+        stores::record_version(assembly.config, &storage.stores.main, assembly.lifecycle, assembly.environment).await?;
 
         let front = revocation.start(front, &assembly, &storage);
         let mut server = front.listener(listener).prepare().await?;

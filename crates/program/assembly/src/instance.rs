@@ -3,7 +3,7 @@
 use std::{
     net::SocketAddr,
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{Arc, OnceLock},
     time::Duration,
 };
 
@@ -30,7 +30,7 @@ use crate::{
         self, Environment,
         activity::ReportFile,
         environment::{writable, writable_with_space},
-        stores::{self, Stores},
+        stores::{self, RestoredOtherVersion, Stores},
     },
     idle::IdleExit,
     service_address::ServiceAddress,
@@ -220,6 +220,7 @@ pub struct Instance {
     pub kubeconfig: Option<PathBuf>,
     lock: Option<DataDirLock>,
     report: Option<ReportFile>,
+    restored_other_version: Arc<OnceLock<RestoredOtherVersion>>,
 }
 
 impl Instance {
@@ -268,7 +269,8 @@ impl Instance {
             tokio::spawn(renewal.run(lifecycle.requested().clone()));
             supervisor::spawn("service-address", lifecycle.requested(), move || service.clone().follow());
         }
-        Ok(Instance { config, server, kubeconfig, lock, report })
+        let restored_other_version = environment.restored_other_version.clone();
+        Ok(Instance { config, server, kubeconfig, lock, report, restored_other_version })
     }
 
     /// Runs a start up to where it would bind the port, in the environment of a dry run. Returns what it takes to reach
@@ -286,6 +288,9 @@ impl Instance {
         drop(self.lock);
         let reported = self.report.as_ref().map_or(Ok(()), ReportFile::write);
         stopped?;
+        if let Some(reason) = self.restored_other_version.get() {
+            anyhow::bail!(*reason);
+        }
         reported
     }
 }

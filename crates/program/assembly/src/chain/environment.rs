@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use rustix::fs::{Access, access};
 use storage::embedded::{FileSystem as _, LocalFiles};
 
-use super::{RefusalLog, assembly::ServerTables};
+use super::{RefusalLog, assembly::ServerTables, stores::RestoredOtherVersion};
 
 /// The free space below which the store refuses a large object, in bytes.
 const FULL: u64 = 6 << 20;
@@ -37,6 +37,8 @@ pub struct Environment {
     pub activity: Arc<activity::ActivityLog>,
     /// What takes the answers of admission, in a control plane that checks manifests.
     pub collector: Option<validate::engine::Collector>,
+    /// Set if the server stops itself for this reason.
+    pub restored_other_version: Arc<OnceLock<RestoredOtherVersion>>,
     /// The errors so far, if this is a dry run: a start that writes nothing, binds nothing, and goes on after a failure.
     pub dry_run: Option<Mutex<Vec<Error>>>,
 }

@@ -20,7 +20,7 @@ use storage::{
     Memory, Store,
     embedded::{self, Embedded, UnsyncedFiles},
 };
-pub use version_record::VersionRecord;
+pub use version_record::{RestoredOtherVersion, VersionRecord};
 pub(crate) use version_record::{find_version, record_version};
 
 /// The embedded store's directory in the data directory.

@@ -1,7 +1,7 @@
 //! The key in which a store records the Kubernetes version that was last served from it, so that a newer binary does not
 //! upgrade the cluster by itself.
 
-use std::{sync::Arc, time::Duration};
+use std::{fmt, sync::Arc, time::Duration};
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use apimachinery::compatibility::{NEWEST, OLDEST_EXACT};
@@ -9,10 +9,10 @@ use configuration::config::{Config, StoreVersion};
 use generic_server::transport::Lifecycle;
 use outbound::egress::Egress;
 use registry::features::Minor;
-use storage::{Error, Expect, Range, Store, growth::Purpose};
+use storage::{Epoch, Error, Expect, Range, Store, growth::Purpose};
 
 use super::{RETRY_INTERVAL, StoppedWaiting, Stores, wait_for_verdict};
-use crate::chain::remotes;
+use crate::chain::{Environment, remotes};
 
 /// The key, below the prefix. Its value is a version such as `1.38`, and is never encrypted. The commands of earlier
 /// releases skip the keys in `ranges/`, whereas they would report a key elsewhere, or fail to decode it.
@@ -36,7 +36,7 @@ pub struct VersionRecord {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum OtherVersion {
     Replace,
-    /// Another replica's flag has changed the record since this one read it.
+    /// Another replica's flag, or a restore of etcd, has changed the record since this server read it.
     Keep,
 }
 
@@ -144,8 +144,26 @@ impl VersionRecord {
         Purpose::Server.of(self.store.put(&key, Minor(minor).to_string().into(), expect, None)).await.map(drop)
     }
 
+    /// Returns the version of the cluster that a restore has put into etcd. `None` means that etcd was emptied, or that
+    /// its record is unusable.
+    async fn restored_version(&self, epoch: &Epoch) -> Result<Option<u32>, Error> {
+        match self.read().await? {
+            Ok(StoreVersion::Recorded(minor)) => Ok(Some(minor)),
+            Ok(StoreVersion::Unrecorded) => {
+                // Running servers write into an emptied etcd too, but only a restored cluster is older than the epoch.
+                let namespace = self.store.get(&format!("{}/namespaces/default", self.prefix)).await?.0;
+                Ok(namespace.filter(|found| found.create_revision <= epoch.start()).map(|_| OLDEST_EXACT))
+            }
+            _ => Ok(None),
+        }
+    }
+
     /// Records a version as soon as the store allows, and again whenever etcd is restored beneath the server.
-    async fn maintain(self, minor: u32, mut other: OtherVersion) {
+    ///
+    /// With [`OtherVersion::Keep`], the store decides after a restore too. If the restored cluster has another version,
+    /// this returns that version, and records nothing.
+    async fn maintain(&self, minor: u32, other: OtherVersion) -> Option<u32> {
+        let mut is_restored = false;
         let mut has_warned = false;
         loop {
             while self.store.status().is_failing {
@@ -153,13 +171,20 @@ impl VersionRecord {
             }
 
             let epoch = self.store.epoch();
-            match self.update(minor, other).await {
+            let restored =
+                if is_restored && other == OtherVersion::Keep { self.restored_version(&epoch).await } else { Ok(None) };
+            let updated = match restored {
+                Ok(Some(restored)) if restored != minor => return Some(restored),
+                Ok(_) => self.update(minor, other).await,
+                Err(error) => Err(error),
+            };
+
+            match updated {
                 Ok(()) => {
                     epoch.ended().await;
-                    other = OtherVersion::Replace;
                     has_warned = false;
                 }
-                Err(Error::Closed) => return,
+                Err(Error::Closed) => return None,
                 Err(error) => {
                     if !has_warned {
                         tracing::warn!(%error, "cannot record the Kubernetes version in the store; trying again");
@@ -168,7 +193,27 @@ impl VersionRecord {
                     tokio::time::sleep(RETRY_INTERVAL).await;
                 }
             }
+            is_restored |= epoch.is_over();
         }
+    }
+}
+
+/// The error of a server that has stopped because its etcd was restored with a cluster of another version.
+#[derive(Clone, Copy, Debug)]
+pub struct RestoredOtherVersion {
+    served: u32,
+    restored: u32,
+}
+
+impl fmt::Display for RestoredOtherVersion {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let served = Minor(self.served);
+        write!(
+            f,
+            "etcd was restored with a cluster of Kubernetes {}, and this server served {served}; start it again to serve \
+             the restored version, or with --emulated-version={served} to keep the other",
+            Minor(self.restored)
+        )
     }
 }
 
@@ -201,7 +246,12 @@ pub(crate) async fn find_version(
 
 /// Records the version of a server that is about to write its first object. Only a new cluster depends on that: without
 /// the record, the next replica would take it for an old one.
-pub(crate) async fn record_version(config: &Config, store: &Arc<dyn Store>, lifecycle: &Lifecycle) -> Result<()> {
+pub(crate) async fn record_version(
+    config: &Config,
+    store: &Arc<dyn Store>,
+    lifecycle: &Lifecycle,
+    environment: &Environment,
+) -> Result<()> {
     if config.is_read_only {
         return Ok(());
     }
@@ -223,7 +273,20 @@ pub(crate) async fn record_version(config: &Config, store: &Arc<dyn Store>, life
             let _ = tokio::time::timeout(UPDATE_TIMEOUT, record.update(minor, other)).await;
         }
     }
-    supervisor::spawn("version-record", lifecycle.requested(), move || record.clone().maintain(minor, other));
+
+    let stopping = lifecycle.clone();
+    let reason = environment.restored_other_version.clone();
+    supervisor::spawn("version-record", lifecycle.requested(), move || {
+        let record = record.clone();
+        let lifecycle = stopping.clone();
+        let reason = reason.clone();
+        async move {
+            if let Some(restored) = record.maintain(minor, other).await {
+                reason.get_or_init(|| RestoredOtherVersion { served: minor, restored });
+                lifecycle.request_shutdown();
+            }
+        }
+    });
     Ok(())
 }
 
