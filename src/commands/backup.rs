@@ -111,7 +111,10 @@ pub(super) fn say(line: &str) {
 
 pub(super) fn summary(Verified { manifest, size, revision, objects, findings, .. }: &Verified) -> String {
     let origin = match manifest {
-        Some(manifest) => format!("backup of {} ({}) at {}", manifest.host, manifest.version, manifest.created),
+        Some(manifest) => format!(
+            "backup of {} (written by kube-apiserver {}) at {}",
+            manifest.host, manifest.version, manifest.created
+        ),
         None => "snapshot".to_owned(),
     };
     let lost = if findings.unreadable > 0 { format!(" ({} unreadable)", findings.unreadable) } else { String::new() };

@@ -40,6 +40,11 @@ pub(super) async fn configure(flags: &Parsed, report: &mut Report) -> (Config, V
 
 /// Names the version and its origin.
 pub(super) fn describe(config: &Config, report: &mut Report) {
+    if config.awaits_store() {
+        // The guess must not pass for the value that `--emulated-version` needs.
+        return report.note("Version: unknown, because the store's record could not be read.");
+    }
+
     report.note(format!("Version: {}.", config.describe_version()));
     if config.storage.etcd.is_some() && config.store_version == Some(StoreVersion::Unrecorded) {
         report.note(format!(
