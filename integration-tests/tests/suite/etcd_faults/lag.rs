@@ -1,7 +1,7 @@
 //! A watch of etcd that lags, while etcd answers all else.
 
 use std::{
-    collections::HashSet,
+    collections::HashMap,
     io::{self, Read as _, Write as _},
     net::{TcpListener, TcpStream},
     sync::{
@@ -9,7 +9,7 @@ use std::{
         atomic::{AtomicBool, Ordering::SeqCst},
     },
     thread,
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use integration_tests::{Etcd, Server, Watch};
@@ -22,6 +22,8 @@ const REVIEWS: &str = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews";
 const PREFACE: usize = 24;
 const DATA: u8 = 0;
 const END_STREAM: u8 = 1;
+/// etcd can answer a call before the frame that ends its request has passed the relay.
+const REQUEST_ENDS_WITHIN: Duration = Duration::from_millis(500);
 
 /// Returns the URL of a relay that drops the answers of the watches whose prefix has `key_part`, once `is_lagging` is set.
 fn relay(etcd: &Etcd, key_part: &'static str, is_lagging: Arc<AtomicBool>) -> String {
@@ -32,19 +34,26 @@ fn relay(etcd: &Etcd, key_part: &'static str, is_lagging: Arc<AtomicBool>) -> St
         for client in listener.incoming().flatten() {
             let Ok(member) = TcpStream::connect(&target) else { continue };
             // Only a watch's request never ends.
-            let watches = Arc::new(Mutex::new(HashSet::new()));
+            let watches = Arc::new(Mutex::new(HashMap::new()));
             let (noted, is_lagging) = (watches.clone(), is_lagging.clone());
             pass_frames(&client, &member, PREFACE, move |head, payload| {
                 let mut watches = noted.lock().expect("no panic");
                 if head[4] & END_STREAM != 0 {
                     watches.remove(&head[5..]);
                 } else if head[3] == DATA && String::from_utf8_lossy(payload).contains(key_part) {
-                    watches.insert(head[5..].to_vec());
+                    watches.entry(head[5..].to_vec()).or_insert_with(Instant::now);
                 }
                 true
             });
             pass_frames(&member, &client, 0, move |head, _| {
-                head[3] != DATA || !is_lagging.load(SeqCst) || !watches.lock().expect("no panic").contains(&head[5..])
+                if head[3] != DATA || !is_lagging.load(SeqCst) {
+                    return true;
+                }
+                let open_for = || watches.lock().expect("no panic").get(&head[5..]).map(Instant::elapsed);
+                while open_for().is_some_and(|time| time < REQUEST_ENDS_WITHIN) {
+                    thread::sleep(Duration::from_millis(5));
+                }
+                open_for().is_none()
             });
         }
     });
