@@ -22,6 +22,8 @@ use crate::resource::Resource;
 
 const LABELS: [&str; 3] = ["operation", "group", "resource"];
 const LABELS_WITH_REASON: [&str; 4] = ["operation", "group", "resource", "reason"];
+/// The reason of an error if the store cannot be reached.
+const UNAVAILABLE: &str = "Unavailable";
 
 /// The metric families. They use etcd's names for every store, because dashboards query those.
 struct Families {
@@ -140,7 +142,7 @@ impl Outcome {
         match error {
             Error::Conflict { .. } => Outcome::Conflict,
             Error::NoSpace(_) => Outcome::Failed("ResourceExhausted"),
-            Error::Unavailable(_) => Outcome::Failed("Unavailable"),
+            Error::Unavailable(_) => Outcome::Failed(UNAVAILABLE),
             Error::Timeout(_) => Outcome::Failed("DeadlineExceeded"),
             Error::Corrupt(_) => Outcome::Failed("DataLoss"),
             _ => Outcome::Answered,
@@ -207,10 +209,11 @@ impl Measured {
         let place = operation as usize;
         let series = self.operations[place].get_or_init(|| {
             let labels = self.labels(place);
-            // A series that starts at zero shows its first error as a rate. The reasons of errors are not known yet.
-            if !FAMILIES.get().has_reasons {
-                FAMILIES.get().errors.with_label_values(&labels).inc_by(0);
-            }
+            // A series that starts at zero shows its first error as a rate. Of the reasons, only the usual one gets that.
+            let [operation, group, resource] = labels;
+            let with_reason = [operation, group, resource, UNAVAILABLE];
+            let error_labels: &[&str] = if FAMILIES.get().has_reasons { &with_reason } else { &labels };
+            FAMILIES.get().errors.with_label_values(error_labels).inc_by(0);
             Series {
                 requests: FAMILIES.get().requests.with_label_values(&labels),
                 durations: FAMILIES.get().durations.with_label_values(&labels),
