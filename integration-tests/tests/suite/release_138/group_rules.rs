@@ -285,3 +285,18 @@ fn changed_failure_policy_is_shown_with_its_names() {
         release.check(("PATCH", &format!("{JOBS}/a"), patch.clone()), 38, &[&error("")], &[&error(r#","Name":null"#)]);
     }
 }
+
+#[test]
+fn claim_template_keeps_its_gated_status() {
+    let sets = "/apis/apps/v1/namespaces/default/statefulsets";
+    let claim = json!({
+        "metadata": {"name": "data"},
+        "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}},
+        "status": {"healthStatus": {"lastTransitionTime": "2020-01-01T00:00:00Z"}},
+    });
+    let selector = json!({"matchLabels": {"app": "a"}});
+    let spec = json!({"selector": selector, "template": template("Always"), "volumeClaimTemplates": [claim]});
+
+    let created = Release::start(38, &[]).server.made(sets, named(json!({"spec": spec})));
+    assert_eq!(created["spec"]["volumeClaimTemplates"][0]["status"]["healthStatus"], claim["status"]["healthStatus"]);
+}
