@@ -96,6 +96,7 @@ fn opens_whole(archive: &str, format: u32, stores: &[&str]) {
     let snapshot = dir.path().join("snapshot");
     check(&start_from(&snapshot), &expected["stopped"], true);
     let mut server = prepare(&[]);
+    server.set_version("1.36"); // a live restore keeps the server's version, and later ones have more defaults
     server.run();
     let reply = restore(&server, &fs::read(snapshot).expect("read"));
     assert_eq!(reply.status, 200, "{}", reply.text());
