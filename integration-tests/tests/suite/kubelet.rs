@@ -59,7 +59,7 @@ fn server(port: u16) -> Server {
     with_node(unverifying(), &own_address(), port)
 }
 
-pub(crate) fn unverifying() -> Server {
+fn unverifying() -> Server {
     let mut server = Server::prepare();
     server.set_arguments(&[Kubelet::UNVERIFIED]);
     server.run();

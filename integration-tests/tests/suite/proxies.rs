@@ -11,7 +11,7 @@ use http::{Request, Response, Version};
 use http_body_util::{BodyExt as _, Collected, Full};
 use hyper::client::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use integration_tests::{Server, own_address, raw, tls_config};
+use integration_tests::{Kubelet, Server, own_address, raw, tls_config};
 use rustls::{
     ClientConnection, ServerConfig, ServerConnection, StreamOwned,
     pki_types::{PrivateKeyDer, ServerName},
@@ -221,7 +221,10 @@ fn check_half_close(port: u16, route: &str) -> io::Result<()> {
 #[tokio::test]
 #[ignore = "needs a network address"]
 async fn bodies_pass_unchanged() {
-    let server = crate::kubelet::unverifying();
+    let mut server = Server::prepare();
+    // Later releases find a Service's pods in its EndpointSlices.
+    server.set_arguments(&[Kubelet::UNVERIFIED, "--emulated-version=1.36"]);
+    server.run();
     let (port, (routes, log)) = (server.port(), routes(&server));
     for (version, size) in [Version::HTTP_11, Version::HTTP_2].into_iter().flat_map(|v| [(v, 0), (v, 131_073)]) {
         for framing in FRAMINGS {

@@ -176,7 +176,8 @@ fn every_patch_is_bounded() {
 #[test]
 #[ignore = "needs prlimit"]
 fn error_lists_are_bounded() {
-    let server = Capped::start(384, &["--disable-admission-plugins=ServiceAccount"]);
+    // The number of hidden errors depends on which rules the release declares.
+    let server = Capped::start(384, &["--emulated-version=1.36", "--disable-admission-plugins=ServiceAccount"]);
     let finalizers = format!(r#"{{"metadata":{{"name":"a","finalizers":{}}}}}"#, list(r#""_""#, 500_000));
     server.refuses(("POST", MAPS, JSON), finalizers, 422, "metadata.finalizers: Invalid value");
     let rules = format!(r#"{{"metadata":{{"name":"a"}},"rules":{}}}"#, list("{}", 100_000));

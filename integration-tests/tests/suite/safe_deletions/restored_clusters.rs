@@ -169,7 +169,8 @@ fn forget_run(value: &mut Value) {
 #[test]
 #[ignore = "slow"]
 fn live_restore_equals_a_start() {
-    let mut live = Server::start();
+    // Later releases publish each server's own CA in a ClusterTrustBundle.
+    let mut live = Server::start_as("1.36");
     fill(&live);
     let (snapshot, file) = (live.request("GET", SNAPSHOT, None).body, live.dir().join("snapshot"));
     std::fs::write(&file, &snapshot).expect("written");
