@@ -109,7 +109,6 @@ fn check(server: &Server, absent: &[&str]) -> Prometheus {
 #[ignore = "needs kubectl, Prometheus"]
 fn embedded_store_is_monitored() {
     let mut server = Server::prepare();
-    server.set_version("1.36"); // 1.38 has no series of storage errors before the first one
     let backups = server.dir().join("backups");
     let url = format!("--backup-url=file://{}/remote", server.dir().display());
     server.set_arguments(&[
@@ -138,7 +137,6 @@ fn etcd_is_monitored() {
     let mut members = Etcd::cluster(3, |_, _| Vec::new());
     let urls: Vec<String> = members.iter().map(Etcd::url).collect();
     let mut server = Server::prepare();
-    server.set_version("1.36"); // 1.38 has no series of storage errors before the first one
     server.set_arguments(&["--controllers=*", &format!("--etcd-servers={}", urls.join(","))]);
     server.run();
     let prometheus = check(
