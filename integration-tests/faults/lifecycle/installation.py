@@ -26,7 +26,8 @@ class Installation:
         self._numbers = itertools.count()
         (directory / "files").mkdir()
         write_server_files(directory)
-        self.server = ApiServer("server", directory, binary, [])
+        # The samples of every kind are those of this release.
+        self.server = ApiServer("server", directory, binary, ["--emulated-version=1.36"])
         self.api = Api(self.server.endpoint)
         self.etcd = EtcdMember("etcd", directory)
         self.etcd.configure({"etcd": f"http://{HOST}:{self.etcd.peer_port}"}, "http")
