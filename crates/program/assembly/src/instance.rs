@@ -153,7 +153,8 @@ impl Files {
 
 /// Locks the data directory of an embedded store, and notices what it has lost.
 fn open_data_dir(config: &Config, environment: &Environment) -> Result<Option<DataDirLock>> {
-    let (data, store) = (&config.data_dir, config.data_dir.join(stores::EMBEDDED));
+    let data = &config.data_dir;
+    let store = data.join(stores::EMBEDDED);
     let acquire =
         || DataDirLock::acquire(data).with_context(|| format!("cannot open the store in {}", store.display()));
     let probe = || if config.is_read_only { Ok(()) } else { writable_with_space(&store, true).context("--data-dir") };

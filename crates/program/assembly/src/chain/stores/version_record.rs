@@ -161,7 +161,7 @@ impl VersionRecord {
     /// Records a version as soon as the store allows, and again whenever etcd is restored beneath the server.
     ///
     /// With [`OtherVersion::Keep`], the store decides after a restore too. If the restored cluster has another version,
-    /// this returns that version, and records nothing.
+    /// the function returns that version, and records nothing.
     async fn maintain(&self, minor: u32, other: OtherVersion) -> Option<u32> {
         let mut is_restored = false;
         let mut has_warned = false;
@@ -210,8 +210,8 @@ impl fmt::Display for RestoredOtherVersion {
         let served = Minor(self.served);
         write!(
             f,
-            "etcd was restored with a cluster of Kubernetes {}, and this server served {served}; start it again to serve \
-             the restored version, or with --emulated-version={served} to keep the other",
+            "etcd was restored with a cluster of Kubernetes {}, and this server served {served}; start the server again \
+             to serve the restored version, or pass --emulated-version={served} if the nodes need {served}",
             Minor(self.restored)
         )
     }
@@ -244,8 +244,8 @@ pub(crate) async fn find_version(
     Ok((version.context(StoppedWaiting)??, None))
 }
 
-/// Records the version of a server that is about to write its first object. Only a new cluster depends on that: without
-/// the record, the next replica would take it for an old one.
+/// Records the version of a server that is about to write its first object. Only a new cluster's start waits for the
+/// record, since the next replica would take a store with objects and no record for an old cluster.
 pub(crate) async fn record_version(
     config: &Config,
     store: &Arc<dyn Store>,
