@@ -1,27 +1,28 @@
 //! Updates objects: read, modify, validate, compare-and-swap, and retry on conflict.
 
+mod change;
+mod validation;
+
 use std::pin::pin;
 
 use apimachinery::{
     Value, compatibility,
     fields::items,
-    meta::{Meta, field_error::FieldError, gvk::GroupKind, status::Status, validation},
+    meta::{field_error::FieldError, gvk::GroupKind, status::Status},
     patch::apply::Compared,
     request::Verb,
     schema::{self, Notation, NotationReader},
-    value::Path,
 };
-use async_trait::async_trait;
 use audit::{Layer, Party};
 use bytes::Bytes;
 use storage::growth::{Demand, Purpose};
 use traces::Span;
 
+pub use self::change::{Change, Replace, ReplaceOrCreate};
 use super::{
     Previous, Registry, Write, Written, as_sent,
     backend::{Put, Subject},
     budgets::Addition,
-    consult::Turn,
     guaranteed_update::{Attempt, Current, GuaranteedUpdate, State, is_too_large},
     hidden_fields,
     lossy::LossyVersion,
@@ -32,66 +33,13 @@ use super::{
 use crate::{
     admission::Operation,
     decode::deletion::{DELETION_TIME, MalformedDeletion, zero_time_error},
-    resource::{MetadataRevalidation, Resource, WriteContext},
+    resource::Resource,
     store::{field_manager, timestamp_comparison::keep_times_timed},
 };
 
 /// Records who has caused a change's error, and returns it.
 fn attributed(error: Status, change: &dyn Change, write: &Write<'_>) -> Status {
     if change.is_client_error() { write.audit.client_error(error) } else { error }
-}
-
-/// Computes an object's new state from its current one. Called again for each newer state.
-#[async_trait]
-pub trait Change: Send + Sync {
-    /// Returns the new state, decoded and defaulted, in the request version. `current` is `None` if the object does not
-    /// exist; a change that cannot create it then returns `None`.
-    async fn apply(&self, current: Option<&Value>, warnings: &mut Vec<String>) -> Result<Option<Value>, Status>;
-
-    /// Returns whether the last error of [`Change::apply`] is the client's mistake, even if its code is 500.
-    fn is_client_error(&self) -> bool {
-        false
-    }
-
-    /// Returns whether the change tracks field managers itself, as server-side apply does.
-    fn tracks_fields(&self) -> bool {
-        false
-    }
-
-    /// Returns what decoding has dropped from the last result of [`Change::apply`].
-    fn notation(&self) -> Notation {
-        Notation::default()
-    }
-
-    /// Returns the change's document, if it is a JSON merge patch.
-    fn merge_patch(&self) -> Option<&Value> {
-        None
-    }
-
-    /// Returns the Scale from which [`Change::apply`] has made its last result, for a write through that subresource.
-    fn scale(&self) -> Option<Value> {
-        None
-    }
-
-    /// Checks that a missing object may be created, once it is known to be valid.
-    async fn may_create(&self) -> Result<(), Status> {
-        Ok(())
-    }
-
-    /// Checks and completes the new state of an existing object, once mutating admission has run.
-    fn admitted(&self, _new: &mut Value, _current: &Value) -> Result<(), Status> {
-        Ok(())
-    }
-
-    /// Returns the version in the request's path, if the write may go through the row of another.
-    fn requested_version(&self) -> Option<&str> {
-        None
-    }
-
-    /// Returns whether the new state is the client's document as is (PUT), rather than derived from the current state.
-    fn replaces(&self) -> bool {
-        false
-    }
 }
 
 /// An update of one object, across all its attempts.
@@ -433,95 +381,6 @@ impl Registry {
         to_store
     }
 
-    /// `written` has the notation of the new object and the old one as it is stored, if messages could show either.
-    async fn validate(
-        &self,
-        write: &mut Write<'_>,
-        verb: Verb,
-        (new, old): (&Value, &Value),
-        written: Option<(&Notation, &Value)>,
-        undecoded: Option<FieldError>,
-    ) -> Result<(), Status> {
-        let strategy = &self.row.strategy;
-        let mut errors = validation::validate_common_update(Meta::of(new), Meta::of(old), self.row.namespaced);
-        errors.extend(self.consult(Turn::BeforeStrategy, write, verb, new, Some(old)).await);
-        match undecoded {
-            Some(error) => errors.push(error),
-            None => self.look_again(&write.context(&self.settings), new, old, &mut errors),
-        }
-        let cx = write.context(&self.settings);
-        strategy.supersede_metadata_errors(&cx, new, Some(old), &mut errors);
-        let rules = |new: &Value, old: &Value| match cx.subresource {
-            "" => strategy.validate_update(&cx, new, old),
-            "status" => strategy.validate_status_update(&cx, new, old),
-            _ => strategy.validate_subresource_update(&cx, new, old),
-        };
-        let mut found = rules(new, old);
-        if let Some((notation, stored)) = written.filter(|_| !found.is_empty()) {
-            as_sent::show_in_errors(write.row, &mut found, (new, notation), &|mut sent| {
-                self.prepare(write, &mut sent, stored);
-                rules(&sent, stored)
-            });
-        }
-        errors.extend(found);
-        let (tolerated, mut errors): (Vec<_>, Vec<_>) = errors.into_iter().partition(|e| e.tolerated);
-        write.warnings.extend(tolerated.iter().map(ToString::to_string));
-        if errors.is_empty() {
-            errors = self.consult(Turn::OnceValid, write, verb, new, Some(old)).await;
-        }
-        if !errors.is_empty() {
-            return Err(self.invalid(metadata::text(new, "name"), errors));
-        }
-        match write.subresource {
-            "" | "scale" => write.warnings.extend(strategy.warnings(new, Some(old))),
-            "status" => write.warnings.extend((strategy.traits().warnings_on_status_update)(new)),
-            _ => {}
-        }
-        Ok(())
-    }
-
-    /// Revalidates the metadata under the kind's rules. Errors from both passes reach the client.
-    fn look_again(&self, cx: &WriteContext<'_>, new: &Value, old: &Value, errors: &mut Vec<FieldError>) {
-        let strategy = &self.row.strategy;
-        let look = match strategy.traits().metadata_revalidation {
-            look if cx.subresource.is_empty() || strategy.revalidates_subresources() => look,
-            _ if !strategy.revalidates_metadata_with_status() => MetadataRevalidation::Nothing,
-            MetadataRevalidation::Nothing | MetadataRevalidation::Whole => MetadataRevalidation::Nothing,
-            _ => MetadataRevalidation::Changes,
-        };
-        let path = Path::ROOT.field("metadata");
-        let (meta, old_meta) = (Meta::of(new), Meta::of(old));
-        let finalizers = || match self.row.built_in && strategy.traits().knows_standard_finalizers {
-            true => validation::validate_kube_finalizers(meta, &path),
-            false => Vec::new(),
-        };
-        // Without errors so far, the checks that all kinds share have passed, and would pass again.
-        let is_valid = errors.is_empty();
-        let changes = || {
-            let found =
-                if is_valid { Vec::new() } else { validation::validate_object_meta_update(meta, old_meta, &path) };
-            [found, finalizers()].concat()
-        };
-        let whole = || {
-            let name_errors = |name: &str, prefix: bool| strategy.name_errors(new, name, prefix);
-            let found = match is_valid {
-                true => validation::validate_names(meta, name_errors, &path),
-                false => validation::validate_object_meta(meta, self.row.namespaced, name_errors, &path),
-            };
-            [found, finalizers()].concat()
-        };
-        let rules = || strategy.revalidate(cx, new, old);
-        let looks: &[&dyn Fn() -> Vec<FieldError>] = match look {
-            MetadataRevalidation::Nothing => &[],
-            MetadataRevalidation::Changes => &[&changes],
-            MetadataRevalidation::Whole => &[&whole],
-            MetadataRevalidation::ChangesThenWhole => &[&changes, &whole],
-            MetadataRevalidation::WholeThenChanges => &[&whole, &rules, &changes],
-            MetadataRevalidation::WholeTwice => &[&whole, &rules, &whole],
-        };
-        errors.extend(looks.iter().flat_map(|look| look()));
-    }
-
     /// Returns whether a terminating object has nothing left to wait for: its grace period is zero.
     fn finishes_deletion(&self, object: &Value) -> bool {
         object.at(&["metadata", "deletionGracePeriodSeconds"]).and_then(Value::as_i64).unwrap_or(0) == 0
@@ -591,32 +450,4 @@ fn releases(new: &Value, stored: &Bytes, current: &Current) -> bool {
     }
     let mut members = new.as_object().into_iter().flat_map(|members| members.iter());
     members.all(|(name, value)| name.as_str() == "metadata" || old.get(name) == Some(value))
-}
-
-/// Replaces the whole object (PUT).
-pub struct Replace(pub Value);
-
-#[async_trait]
-impl Change for Replace {
-    async fn apply(&self, current: Option<&Value>, _warnings: &mut Vec<String>) -> Result<Option<Value>, Status> {
-        Ok(current.map(|_| self.0.clone()))
-    }
-
-    fn replaces(&self) -> bool {
-        true
-    }
-}
-
-/// Replaces the object, or creates it if it does not exist (PUT on kinds that allow it).
-pub struct ReplaceOrCreate(pub Value);
-
-#[async_trait]
-impl Change for ReplaceOrCreate {
-    async fn apply(&self, _current: Option<&Value>, _warnings: &mut Vec<String>) -> Result<Option<Value>, Status> {
-        Ok(Some(self.0.clone()))
-    }
-
-    fn replaces(&self) -> bool {
-        true
-    }
 }
