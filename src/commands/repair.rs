@@ -3,6 +3,7 @@
 mod files;
 mod report;
 mod source;
+mod version;
 
 use std::{
     fs::{self, DirBuilder},
@@ -13,7 +14,7 @@ use std::{
 use anyhow::{Context as _, Result, ensure};
 use assembly::chain::stores::EMBEDDED;
 use backup::{REPAIR_STAGING as STAGING, Repair};
-use configuration::record;
+use configuration::{config::storage_prefix, record};
 use flags::{Flag, Parsed, ValueKind};
 use pki::DataDirLock;
 use platform::owner::Owner;
@@ -62,7 +63,7 @@ pub(super) const COMMAND: Command = Command {
 /// The outcome of a repair.
 struct Built {
     repaired: Repaired,
-    /// The report's lines on files and dependents.
+    /// The report's lines on files, dependents and the Kubernetes version.
     findings: Vec<String>,
     /// The entries of the old directory that the new one lacks.
     left_out: Vec<PathBuf>,
@@ -144,7 +145,12 @@ fn build(flags: &Parsed, source: Option<Source<'_>>, old: &Path, staging: &Path)
     let backup = source.map(|source| (source.file, &*restored));
     let start_errors = &|| super::check::start_errors(flags);
     let ended = Repair { flags, old, new: &new, backup, start_errors, runtime: &runtime }.run(older, &mut progress);
+    let built = ended.and_then(|(repaired, mut findings)| {
+        let guarded = runtime.block_on(version::guard(&new.join(EMBEDDED), &storage_prefix(flags), &repaired));
+        findings.extend(guarded.context("cannot check the record of the Kubernetes version")?);
+        Ok(Built { repaired, findings, left_out })
+    });
     assembly::instance::end_runtime(runtime);
     progress("salvaging the store", 0)?; // a signal may have come since
-    ended.map(|(repaired, findings)| Built { repaired, findings, left_out })
+    built
 }

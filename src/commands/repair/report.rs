@@ -2,7 +2,6 @@
 
 use std::time::SystemTime;
 
-use assembly::chain::stores::VersionRecord;
 use jiff::Timestamp;
 use storage::embedded::{LostWrites, Outcome, Repaired};
 
@@ -26,13 +25,6 @@ pub(super) fn lines(Repaired { damaged, lost, unknown_after, .. }: &Repaired, fu
         lines.push(
             "The keys of the lost writes are unknown. Objects that they created are missing. Objects that they changed \
              or deleted are missing, or back at an earlier state."
-                .to_owned(),
-        );
-    }
-    if damaged.iter().any(|(key, _)| key.ends_with(&VersionRecord::key(""))) {
-        lines.push(
-            "The damage has hit the record of the cluster's Kubernetes version. Pass that version in --emulated-version \
-             at the next start."
                 .to_owned(),
         );
     }

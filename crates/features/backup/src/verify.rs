@@ -4,7 +4,10 @@
 use std::{fs::File, io::Read as _, ops::ControlFlow, path::Path};
 
 use anyhow::{Result, bail, ensure};
-use configuration::record::{self, ENCRYPTION};
+use configuration::{
+    config::storage_prefix,
+    record::{self, ENCRYPTION},
+};
 use flags::Parsed;
 use storage::{Revision, embedded, encrypt::Keyring};
 
@@ -168,7 +171,7 @@ fn damaged_key(Contents { manifest, files, .. }: &Contents) -> Option<String> {
 
 /// Returns `--etcd-prefix` with a slash at both ends.
 pub(super) fn prefix(flags: &Parsed) -> String {
-    format!("{}/", format!("/{}", flags.text("etcd-prefix").trim_matches('/')).trim_end_matches('/'))
+    format!("{}/", storage_prefix(flags).trim_end_matches('/'))
 }
 
 fn left_out(manifest: Option<&Manifest>, has_keys: bool, findings: &Findings) -> Vec<String> {

@@ -91,6 +91,37 @@ fn damaged_object_is_unreadable_and_can_be_deleted() {
     assert!(server.log().contains("/registry/configmaps/default/hit"), "{}", server.log());
 }
 
+/// Without its record, a cluster of 1.37 would pass for one of 1.36.
+#[test]
+fn repair_that_loses_the_version_needs_the_flag() {
+    const ADVICE: &str = "needs that version in --emulated-version";
+    // Damage to the record's key leaves a lost write of an unknown key.
+    for (damaged, is_lost) in [("QQQQ:", false), ("1.37", true), ("ranges/kubernetes-version", true)] {
+        let mut server = Server::prepare();
+        server.use_default_version();
+        server.set_arguments(&["--emulated-version=1.37", "--etcd-prefix=other"]);
+        server.run();
+        create(&server, "hit", "QQQQ:");
+        server.terminate();
+        flip(&server, damaged);
+
+        let new = server.dir().join("repaired");
+        let (is_done, said) = run(&server.data(), &["repair", &new.display().to_string()]);
+        assert!(is_done && said.contains(ADVICE) == is_lost, "{damaged}: {said}");
+        server.set_data(new);
+        if is_lost {
+            server.set_arguments(&["--etcd-prefix=other"]);
+            assert!(server.run_in_vain().contains("record of its Kubernetes version is damaged"), "{damaged}");
+            server.set_arguments(&["--emulated-version=1.37", "--etcd-prefix=other"]);
+            server.run();
+            server.terminate();
+        }
+        server.set_arguments(&["--etcd-prefix=other"]);
+        server.run();
+        assert_eq!(server.request("GET", "/version", None).json()["minor"], "37", "{damaged}");
+    }
+}
+
 #[test]
 fn repair_brings_back_a_store_that_cannot_open() {
     let mut server = Server::start();

@@ -63,7 +63,7 @@ use registry::features::{FeatureGate, GateState, Versions};
 pub use requests::Requests;
 pub use serving::Serving;
 pub use simulation::Simulation;
-pub use storage::{Etcd, Override, Storage};
+pub use storage::{Etcd, Override, Storage, storage_prefix};
 pub use store_version::StoreVersion;
 pub use watch_cache::WatchCache;
 

@@ -120,7 +120,7 @@ impl Storage {
             etcd: (!servers.is_empty()).then_some(Etcd { servers, ca, certificate }),
             watch_cache: WatchCache::from_flags(flags, findings),
             cache_check_interval: findings.duration(flags, "watch-cache-check-interval"),
-            prefix: format!("/{}", flags.text("etcd-prefix").trim_matches('/')),
+            prefix: storage_prefix(flags),
             compaction_interval: values::compaction_interval(flags, findings),
             event_ttl: findings.duration(flags, "event-ttl"),
             lease_reuse: Duration::from_secs(findings.count(flags, "lease-reuse-duration-seconds")),
@@ -160,4 +160,9 @@ fn read_override(text: &str) -> Option<Override> {
     let (group, resource) = resource.split_once('/').filter(|(_, resource)| !resource.contains('/'))?;
     let servers: Vec<String> = servers.split(';').map(str::to_owned).collect();
     Some(Override { group: group.to_owned(), resource: resource.to_owned(), servers })
+}
+
+/// Returns [`Storage::prefix`] without reading the other flags.
+pub fn storage_prefix(flags: &Parsed) -> String {
+    format!("/{}", flags.text("etcd-prefix").trim_matches('/'))
 }

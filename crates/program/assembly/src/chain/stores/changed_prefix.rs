@@ -2,7 +2,7 @@
 
 use anyhow::{Result, anyhow};
 use configuration::{
-    config::Config,
+    config::{Config, storage_prefix},
     record::{RECORD, Record, shell_word},
 };
 use registry::{Backing, Listers};
@@ -20,7 +20,7 @@ impl<'a> ChangedPrefix<'a> {
             return None;
         }
         let last = Record::read(&config.data_dir).ok()??.parsed();
-        let recorded = format!("/{}", last.text("etcd-prefix").trim_matches('/'));
+        let recorded = storage_prefix(&last);
         let is_changed = !last.list("etcd-servers").is_empty() && recorded != config.storage.prefix;
         is_changed.then_some(ChangedPrefix { config, recorded })
     }

@@ -99,6 +99,13 @@ impl VersionRecord {
         Ok(record.map_or(Ok(StoreVersion::Unrecorded), |record| Self::decode(&record.value)))
     }
 
+    /// Makes the record unusable, so that a start needs `--emulated-version`. Nothing else may write to the store.
+    pub async fn invalidate(&self) -> Result<(), Error> {
+        let key = Self::key(&self.prefix);
+        let expect = self.store.get(&key).await?.0.map_or(Expect::Absent, |old| Expect::Revision(old.mod_revision));
+        Purpose::Server.of(self.store.put(&key, "lost".into(), expect, None)).await.map(drop)
+    }
+
     /// Creates the record of a new cluster, unless a replica has created the same. The outer error means that the store
     /// has failed.
     async fn create(&self) -> Result<Result<()>, Error> {
