@@ -26,6 +26,7 @@ cgroupDriver: cgroupfs
 protectKernelDefaults: true
 oomScoreAdj: 0
 failSwapOn: false
+failCgroupV1: false
 syncFrequency: 10s
 imageGCHighThresholdPercent: 100
 evictionHard: {nodefs.available: 0%}

@@ -59,15 +59,17 @@ install_manifest() { on cp sh -c "cd /etc/kubernetes/manifests && cat >.new && m
 # write_manifest REPLICA go|ours: installs kubeadm's static pod with this image. With etcd, nothing else changes for
 # replica 0. The others get their own names and addresses.
 write_manifest() {
-    local name=kube-apiserver image=$OUR_IMAGE edits=()
+    local name=kube-apiserver image=$OUR_IMAGE edits=() minor
     [ "$2" = ours ] || image=local.test/kube-apiserver:go
     [ "$STORE" = etcd ] || edits=(
         -e 's,--etcd-servers=.*,--data-dir=/data,; /--etcd-/d'
         -e '/volumeMounts:/a\    - {name: data, mountPath: /data}'
         -e '/ volumes:/a\  - {name: data, hostPath: {path: /var/lib/kube-apiserver}}'
     )
-    # An empty store would get a version that is too new for the stock kubelets.
-    [ "$2" != ours ] || edits+=(-e '/^    - kube-apiserver$/a\    - --emulated-version=1.36')
+    # Without the flag, an empty store would get the newest version, and the Go server's store 1.36. Serve the cluster's
+    # release, or else the oldest one that this server imitates exactly.
+    minor=$(cut -d. -f2 <<<"$VERSION")
+    [ "$2" != ours ] || edits+=(-e "/^    - kube-apiserver$/a\    - --emulated-version=1.$((minor > 36 ? minor : 36))")
     if [ "$1" != 0 ]; then
         name+=-$1
         edits+=(-e "s,192\.0\.2\.10,$(address "$1"),; s,^  name: kube-apiserver$,  name: $name,")
