@@ -2,7 +2,7 @@
 
 from testbed.client import until
 
-from .node import GO_IMAGE, OUR_IMAGE, TIMEOUT
+from .node import TIMEOUT
 from .script import Run, Script
 
 
@@ -10,10 +10,10 @@ def there_and_back(script: Script) -> set[int]:
     """Swaps and goes back. Returns the lines of an undisturbed swap."""
     run = Run(script)
     assert run.status() == 0, "the swap failed"
-    script.node.check_finished(OUR_IMAGE)
+    script.node.check_finished(script.node.our_image)
     script.node.prepare()
     assert Run(script, "old.yaml").status() == 0, "going back failed"
-    script.node.check_finished(GO_IMAGE)
+    script.node.check_finished(script.node.go_image)
     return run.trace()
 
 
@@ -25,9 +25,9 @@ def hung_up(script: Script, line: int) -> None:
     run.hang_up()
     assert until(lambda: not node.is_swapping(), 3 * TIMEOUT), "the swap does not end"
     if node.manifest.read_text() == node.original:
-        node.check_finished(GO_IMAGE)
+        node.check_finished(node.go_image)
     else:
-        node.check_finished(OUR_IMAGE)
+        node.check_finished(node.our_image)
 
 
 def killed(script: Script, line: int) -> None:
@@ -58,7 +58,7 @@ def missing_image(script: Script) -> set[int]:
     _lose_image(script)
     run = Run(script, expires=True)
     assert run.status() == 1, "the swap did not fail"
-    script.node.check_finished(GO_IMAGE)
+    script.node.check_finished(script.node.go_image)
     return run.trace()
 
 
@@ -80,7 +80,7 @@ def refused_manifest(script: Script) -> None:
     node.await_answer()
     node.kubelet.accepts = False
     assert Run(script).status() == 1, "the swap did not fail"
-    node.check_finished(GO_IMAGE)
+    node.check_finished(node.go_image)
 
 
 def wrong_flag(script: Script) -> None:
@@ -91,14 +91,14 @@ def wrong_flag(script: Script) -> None:
     new.write_text(new.read_text().replace("--emulated-version=", "--emulated-verison="))
     assert Run(script).status() != 0, "the swap did not fail"
     assert node.listeners() == before, "the old server was stopped"
-    node.check_finished(GO_IMAGE)
+    node.check_finished(node.go_image)
 
 
 def _lose_image(script: Script) -> None:
     new = script.node.files / "new.yaml"
-    new.write_text(new.read_text().replace(OUR_IMAGE, "localhost/kube-apiserver:missing"))
+    new.write_text(new.read_text().replace(script.node.our_image, "localhost/kube-apiserver:missing"))
 
 
 def _finish(script: Script) -> None:
     assert Run(script).status() == 0, "the second run failed"
-    script.node.check_finished(OUR_IMAGE)
+    script.node.check_finished(script.node.our_image)

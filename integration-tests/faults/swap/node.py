@@ -10,8 +10,6 @@ from testbed.client import until
 from .kubelet import Kubelet
 
 ADDRESS = "192.0.2.10"
-GO_IMAGE = "registry.k8s.io/kube-apiserver:v1.34.3"
-OUR_IMAGE = "localhost/kube-apiserver:v1.34.3"
 TIMEOUT = 120
 
 
@@ -19,6 +17,11 @@ class Node:
     """Has the manual's `old.yaml` and `new.yaml`. Its server refuses anonymous requests."""
 
     def __init__(self, root: Path, ours: Path, old: Path, kubeadm: Path) -> None:
+        release = re.match(r"v(1\.\d+)\.\d+", subprocess.check_output([kubeadm, "version", "-o", "short"], text=True))
+        assert release, "kubeadm names no release"
+        version, minor = release[0], release[1]
+        self.go_image = f"registry.k8s.io/kube-apiserver:{version}"
+        self.our_image = f"localhost/kube-apiserver:{version}"
         self.root = root
         self.files = root / "etc/kubernetes"
         self.logs = root / "var/log"
@@ -28,16 +31,17 @@ class Node:
         (root / "usr/local/bin/kube-apiserver").symlink_to(ours)
         network = f"address add {ADDRESS}/32 dev lo\nroute add default dev lo src {ADDRESS}\n"
         subprocess.run(["ip", "-batch", "-"], input=network, text=True, check=True)
-        options = [f"--rootfs={root}", f"--apiserver-advertise-address={ADDRESS}", "--kubernetes-version=v1.34.3"]
+        options = [f"--rootfs={root}", f"--apiserver-advertise-address={ADDRESS}", f"--kubernetes-version={version}"]
         for phase in ("certs all", "kubeconfig admin", "kubeconfig super-admin", "control-plane apiserver"):
             subprocess.run([kubeadm, "init", "phase", *phase.split(), *options], check=True, stdout=subprocess.DEVNULL)
         first = "    - --allow-privileged"
         self.original = self.moved(self.manifest.read_text()).replace(first, f"    - --anonymous-auth=false\n{first}")
         assert "--anonymous-auth=false" in self.original
         self.manifest.write_text(self.original)
-        (self.files / "patches/kube-apiserver+json.yaml").write_text(self.block("op: replace"))
+        patch = re.sub(r"=1\.\d+", f"={minor}", re.sub(r"v1\.[\d.]+", version, self.block("op: replace")))
+        (self.files / "patches/kube-apiserver+json.yaml").write_text(patch)
         self._start_etcd()
-        self.kubelet = Kubelet(self.manifest, {GO_IMAGE: old, OUR_IMAGE: ours}, self.logs / "pod.log")
+        self.kubelet = Kubelet(self.manifest, {self.go_image: old, self.our_image: ours}, self.logs / "pod.log")
         self.await_answer("super-admin.conf")
         binding = "create clusterrolebinding admins --clusterrole=cluster-admin --group=kubeadm:cluster-admins"
         assert self._kubectl("super-admin.conf", binding)
