@@ -335,13 +335,20 @@ fn record_returns_after_etcd_went_back() {
 #[test]
 #[ignore = "needs etcd"]
 fn restore_of_etcd_upgrades_no_cluster() {
-    for record in [Some("1.36"), None] {
+    let advance = |etcd: &Etcd, writes: usize| (0..writes).for_each(|_| etcd.put("/other", b"a"));
+    for (record, is_ahead) in [(Some("1.36"), false), (None, false), (Some("1.36"), true), (None, true)] {
         let mut etcd = Etcd::start();
         let servers = servers_flag(&etcd);
         let mut server = prepare(&[]);
+        advance(&etcd, if is_ahead { 500 } else { 0 });
         served(&mut server, &[&servers, "--emulated-version=1.36"]);
         if record.is_none() {
             etcd.delete(KEY);
+        }
+        // As in a real cluster, the revisions that the server is about to see are then compacted, and cannot be compared.
+        if is_ahead {
+            etcd.call("/v3/kv/compaction", &json!({"revision": 500})).expect("an answer");
+            assert!(!etcd.remembers(499));
         }
 
         let data = etcd.dir().join("data");
@@ -353,8 +360,7 @@ fn restore_of_etcd_upgrades_no_cluster() {
         server.run();
         assert_eq!(version(&server), NEWEST);
 
-        // The restore then takes the revision back.
-        (0..200).for_each(|_| etcd.put("/other", b"a"));
+        advance(&etcd, if is_ahead { 0 } else { 200 });
         etcd.kill();
         fs::remove_dir_all(&data).expect("removed");
         fs::rename(&saved, &data).expect("moved");

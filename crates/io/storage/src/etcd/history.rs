@@ -2,7 +2,7 @@
 //! restore from a snapshot, or when another cluster answers at the same address.
 
 use std::sync::{
-    OnceLock,
+    Arc, OnceLock,
     atomic::{AtomicU64, Ordering},
 };
 
@@ -27,18 +27,20 @@ pub(super) struct History {
     compacted: AtomicU64,
     /// The newest put and the newest delete. A store that has both also has everything before them.
     newest: Mutex<[Option<Change>; 2]>,
+    /// The keys that are never deleted, each with its newest state that was seen.
+    permanent: Vec<(String, Mutex<Option<KeyValue>>)>,
 }
 
 #[derive(Clone)]
 struct Change {
-    key: std::sync::Arc<str>,
+    key: Arc<str>,
     revision: Revision,
     value: Option<Bytes>,
 }
 
 impl History {
     /// Starts a history that is known to hold from revision `start`.
-    pub(super) fn new(start: Revision) -> Self {
+    pub(super) fn new(start: Revision, permanent_keys: &[String]) -> Self {
         let epoch = Epoch::starting_at(start);
         let (revision, compacted) = Default::default();
         History {
@@ -48,6 +50,7 @@ impl History {
             revision,
             compacted,
             newest: Mutex::default(),
+            permanent: permanent_keys.iter().map(|key| (key.clone(), Mutex::default())).collect(),
         }
     }
 
@@ -94,6 +97,10 @@ impl History {
 
     /// Records the events of a watch.
     pub(super) fn saw_events(&self, events: &[Event]) {
+        for event in events.iter().filter(|event| self.permanent.iter().any(|(key, _)| **key == *event.key)) {
+            let Event { key, value: Some(value), create_revision, revision, .. } = event.clone() else { continue };
+            self.saw_if_permanent(&KeyValue { key, value, create_revision, mod_revision: revision });
+        }
         for is_put in [true, false] {
             if let Some(event) = events.iter().rfind(|event| event.value.is_some() == is_put) {
                 self.keep(Change { key: event.key.clone(), revision: event.revision, value: event.value.clone() });
@@ -103,8 +110,20 @@ impl History {
 
     /// Records the result of a range read.
     pub(super) fn saw_values(&self, values: &[KeyValue]) {
+        values.iter().for_each(|kv| self.saw_if_permanent(kv));
         if let Some(kv) = values.iter().max_by_key(|kv| kv.mod_revision) {
             self.keep(Change { key: kv.key.clone(), revision: kv.mod_revision, value: Some(kv.value.clone()) });
+        }
+    }
+
+    /// Records the state of a key, if that is a permanent one.
+    pub(super) fn saw_if_permanent(&self, kv: &KeyValue) {
+        if let Some((_, seen)) = self.permanent.iter().find(|(key, _)| **key == *kv.key) {
+            let mut seen = seen.lock();
+            if seen.as_ref().is_none_or(|seen| seen.mod_revision < kv.mod_revision) {
+                // A shared value would keep its whole response in memory.
+                *seen = Some(KeyValue { value: Bytes::copy_from_slice(&kv.value), ..kv.clone() });
+            }
         }
     }
 
@@ -139,6 +158,7 @@ impl History {
         guarantees: Guarantees,
     ) -> Result<Option<String>, Failure> {
         let changes = self.newest.lock().clone();
+        let mut is_verified = false;
         for Change { key, revision, value } in changes.into_iter().flatten() {
             let then = GetOptions::new().with_revision(revision as i64);
             let (answer, is_exact) = match kv.get(&*key, Some(then)).await.map_err(failure) {
@@ -156,6 +176,25 @@ impl History {
             };
             if !agrees {
                 return Ok(Some(format!("the change to {key} at revision {revision} is gone")));
+            }
+            is_verified |= is_exact && value.is_some();
+        }
+        if is_verified { Ok(None) } else { self.permanent_key_contradiction(kv).await }
+    }
+
+    /// Returns how a member's permanent keys contradict those seen, if they do. After a compaction, any other key may
+    /// simply have been deleted, or created again.
+    async fn permanent_key_contradiction(&self, kv: &mut KvClient) -> Result<Option<String>, Failure> {
+        for (key, seen) in &self.permanent {
+            let Some(seen) = seen.lock().clone() else { continue };
+            let answer = kv.get(key.as_str(), None).await.map_err(failure)?;
+            let agrees = answer.kvs().first().is_some_and(|found| {
+                let written = found.mod_revision() as Revision;
+                found.create_revision() as Revision == seen.create_revision
+                    && (written > seen.mod_revision || written == seen.mod_revision && seen.value == found.value())
+            });
+            if !agrees {
+                return Ok(Some(format!("the change to {key} at revision {} is gone", seen.mod_revision)));
             }
         }
         Ok(None)

@@ -114,19 +114,21 @@ pub(super) struct Members {
     /// Locked before `history` and `conditions` change, so that both always match it.
     vote: Mutex<Vote>,
     history: Mutex<Arc<History>>,
+    permanent_keys: Vec<String>,
     turn: AtomicUsize,
     /// When the latest census began that accounted for every member. It is locked while one is taken.
     complete_census: tokio::sync::Mutex<Option<Instant>>,
 }
 
 impl Members {
-    pub(super) fn new(addresses: Vec<Address>) -> Self {
+    pub(super) fn new(addresses: Vec<Address>, permanent_keys: Vec<String>) -> Self {
         Members {
             conditions: watch::Sender::new(vec![Condition::Silent; addresses.len()]),
             vote: Mutex::new(Vote::new(addresses.len(), Instant::now())),
             addresses,
             cut_off: watch::Sender::new(false),
-            history: Mutex::new(Arc::new(History::new(0))),
+            history: Mutex::new(Arc::new(History::new(0, &permanent_keys))),
+            permanent_keys,
             turn: AtomicUsize::new(0),
             complete_census: tokio::sync::Mutex::default(),
         }
@@ -188,7 +190,7 @@ impl Members {
                 tracing::warn!(%endpoint, reason, "etcd was restored or replaced, rebuilding all caches");
                 let mut current = self.history.lock();
                 history.epoch.end();
-                *current = Arc::new(History::new(revision));
+                *current = Arc::new(History::new(revision, &self.permanent_keys));
                 current.saw_cluster(cluster);
             }
             Verdict::Wait => {}

@@ -83,6 +83,9 @@ pub struct EtcdOptions {
     pub identity: Option<(PathBuf, PathBuf)>,
     /// The key prefix (`--etcd-prefix`). Health checks read a key under it.
     pub prefix: String,
+    /// Keys that are never deleted. They show that etcd was restored even if it has compacted all that the client saw.
+    #[doc(hidden)]
+    pub permanent_keys: Vec<String>,
     /// The request timeout, across all attempts. Callers with an earlier deadline drop the request. A write that fails
     /// with [`Error::Timeout`] has an unknown outcome.
     pub timeout: Duration,
@@ -114,6 +117,7 @@ impl Default for EtcdOptions {
             ca: None,
             identity: None,
             prefix: "/registry".into(),
+            permanent_keys: Vec::new(),
             timeout: Duration::from_secs(60),
             health_timeout: Duration::from_secs(2),
             compaction_interval: Duration::from_secs(300),
@@ -152,7 +156,10 @@ impl Etcd {
     pub async fn connect(options: EtcdOptions) -> Result<Arc<Etcd>, Error> {
         let dialers = dialers(&options)?;
         let shared = Arc::new(Shared {
-            members: Arc::new(Members::new(dialers.iter().map(|dialer| dialer.address.clone()).collect())),
+            members: Arc::new(Members::new(
+                dialers.iter().map(|dialer| dialer.address.clone()).collect(),
+                options.permanent_keys.clone(),
+            )),
             health_key: format!("/{}/health", options.prefix.trim_matches('/')),
             leases: Leases::default(),
             next_revision: Mutex::default(),
@@ -399,8 +406,9 @@ impl Store for Etcd {
     }
 
     async fn get(&self, key: &str) -> Result<(Option<KeyValue>, Revision), Error> {
-        let (mut answer, revision, _) = self.shared.get(key.as_bytes(), &GetOptions::new()).await?;
-        Ok((answer.take_kvs().pop().map(key_value).transpose()?, revision))
+        let (mut answer, revision, link) = self.shared.get(key.as_bytes(), &GetOptions::new()).await?;
+        let found = answer.take_kvs().pop().map(key_value).transpose()?;
+        Ok((found.inspect(|kv| link.history.saw_if_permanent(kv)), revision))
     }
 
     async fn get_at(&self, key: &str, at: Revision) -> Result<Option<KeyValue>, Error> {

@@ -12,7 +12,7 @@ use storage::{
     etcd::{Etcd, EtcdOptions},
 };
 
-use super::Stores;
+use super::{Stores, VersionRecord, version_record::default_namespace_key};
 
 /// How long startup waits for etcd to say whether it is complete. A later answer stops the server (`Store::failed`).
 const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
@@ -71,6 +71,7 @@ pub fn client_options(
         ca: remote.ca.clone(),
         identity: remote.certificate.as_ref().map(|files| (files.certificate.clone(), files.key.clone())),
         prefix: storage.prefix.clone(),
+        permanent_keys: vec![VersionRecord::key(&storage.prefix), default_namespace_key(&storage.prefix)],
         // A request's own deadline comes first. This one is for the server's tasks.
         timeout: config.requests.timeout.max(EtcdOptions::default().timeout),
         // Compaction is the only write that a client makes by itself.

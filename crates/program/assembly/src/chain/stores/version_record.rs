@@ -25,6 +25,11 @@ const OUTAGE_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 const ADVICE: &str = "pass the cluster's version in --emulated-version, which also replaces the record";
 
+/// Returns the key of the namespace `default`, which is as old as its cluster.
+pub(super) fn default_namespace_key(prefix: &str) -> String {
+    format!("{prefix}/namespaces/default")
+}
+
 /// The record in one store.
 #[derive(Clone)]
 pub struct VersionRecord {
@@ -158,7 +163,7 @@ impl VersionRecord {
             Ok(StoreVersion::Recorded(minor)) => Ok(Some(minor)),
             Ok(StoreVersion::Unrecorded) => {
                 // Running servers write into an emptied etcd too, but only a restored cluster is older than the epoch.
-                let namespace = self.store.get(&format!("{}/namespaces/default", self.prefix)).await?.0;
+                let namespace = self.store.get(&default_namespace_key(&self.prefix)).await?.0;
                 Ok(namespace.filter(|found| found.create_revision <= epoch.start()).map(|_| OLDEST_EXACT))
             }
             _ => Ok(None),
