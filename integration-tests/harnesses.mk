@@ -198,6 +198,12 @@ cluster: deps dist
 	FIRST=ours integration-tests/release/cluster/run "$(PACKAGES)"/*.oci.tar integration-tests/release/cluster/statefulset
 	integration-tests/release/cluster/run "$(PACKAGES)"/*.oci.tar integration-tests/release/cluster/refusals
 
+# Upgrades a kubeadm cluster of that image under load, from the stock programs in KUBE_PEERS_DIR to those of the next minor
+# release in NEXT.
+.PHONY: cluster-upgrade
+cluster-upgrade: dist
+	FIRST=ours integration-tests/release/cluster/run "$(PACKAGES)"/*.oci.tar integration-tests/release/cluster/minor-upgrade "$(NEXT)"
+
 # Tries --read-only and `check --compare` beside the stock Go servers of 1.33 and 1.34, with churn, planted differences and
 # errors, and measures the comparison at two sizes. SERVER names a binary, beside lamp-apiserver, to use instead of a release build.
 trial: deps
