@@ -16,11 +16,7 @@ run_job() {
 # prepare_upgrade VERSION: gives kubeadm what it would find in a cluster that it had built alone.
 prepare_upgrade() {
     local pause
-    # kubeadm has made etcd's certificates, but does not run its members.
-    kubectl -n kube-system get configmap kubeadm-config -o json | jq --arg pki /etc/kubernetes/pki '
-        {endpoints: ["https://127.0.0.1:2079"], caFile: "\($pki)/etcd/ca.crt",
-         certFile: "\($pki)/apiserver-etcd-client.crt", keyFile: "\($pki)/apiserver-etcd-client.key"} as $external |
-        .data.ClusterConfiguration |= sub("local:\n +dataDir: [^\n]*"; "external: \($external)")' | kubectl replace -f -
+    declare_external_etcd
     # The nodes cannot pull images. kubeadm wants the Go server's, although the patch replaces it.
     tag cp local.test/kube-apiserver:go "local.test/kube-apiserver:$1"
     pause=$(on cp kubeadm config images list --kubernetes-version="$1" --image-repository=local.test | grep /pause:)

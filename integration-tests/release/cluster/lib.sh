@@ -121,6 +121,14 @@ flags_of() { sed -n 's/^ *- --/--/p'; }
 # tag NODE IMAGE NAME: gives an image another name.
 tag() { [ "$2" = "$3" ] || on "$1" ctr -n k8s.io images tag --force "$2" "$3"; }
 
+# declare_external_etcd: tells kubeadm that it does not run etcd's members, although it has made their certificates.
+declare_external_etcd() {
+    kubectl -n kube-system get configmap kubeadm-config -o json | jq --arg pki /etc/kubernetes/pki '
+        {endpoints: ["https://127.0.0.1:2079"], caFile: "\($pki)/etcd/ca.crt",
+         certFile: "\($pki)/apiserver-etcd-client.crt", keyFile: "\($pki)/apiserver-etcd-client.key"} as $external |
+        .data.ClusterConfiguration |= sub("local:\n +dataDir: [^\n]*"; "external: \($external)")' | kubectl replace -f -
+}
+
 # manual_block TEXT: prints the installation guide's code block that contains a text.
 manual_block() {
     awk -v text="$1" '!/^```/ { block = block $0 "\n"; next }
