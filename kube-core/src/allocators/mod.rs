@@ -66,7 +66,7 @@ pub(crate) struct Network {
     pub(crate) addresses: Addresses,
     /// The node port allocator.
     pub(crate) ports: NodePorts,
-    /// The registry of endpoints, which are deleted with their service.
+    /// The registry of endpoints, which releases before 1.37 delete with their service.
     pub(crate) endpoints: Arc<Registry>,
     /// The services, which are consulted before anything is released.
     pub(crate) services: Arc<Lister>,

@@ -55,6 +55,7 @@ changes! {
     DisruptionBudgetCauses: 37, // an eviction that a broken budget forbids has a cause
     DistinctCauses: 37, // a rule that runs twice gives one cause
     EffectiveDefaultClass: 37, // a table marks only the newest default storage class
+    EndpointsLeftToController: 37, // the deletion of a Service no longer deletes its Endpoints
     ExtendedClaimHealth: 37, // a container's device health may name the claim for extended resources
     NodeAllocatableOverhead: 37, // a pod's claims list `mapping` and `overhead`, not `resources`
     PoolNameSelector: 37, // ResourceSlices can be selected by `spec.pool.name`
@@ -65,7 +66,7 @@ changes! {
     ToleratedSysAdmin: 37, // an update may keep CAP_SYS_ADMIN while forbidding privilege escalation
     TopLevelHostNamespaces: 37, // a pod's host namespaces are validated outside its security context
     UnsignedStatusUID: 37, // a container's status may have any 32-bit user ID
-    ValidatedBindings: 37, // a binding's node name, labels and annotations are validated
+    ValidatedBindingTarget: 37, // a binding's node name is validated
     VolumeErrorLimit: 37, // a VolumeAttachment's long error message is reported with its own limit
 
     // Custom resources, aggregation and CEL.
@@ -191,5 +192,6 @@ changes! {
     ShardSelectorBadRequest: 38, // an invalid one gets a 400, not a 500
     StaticWebhookOrder: 38, // `staticOrder` in a webhook plugin's configuration
     StatusForUnknownPaths: 38, // instead of plain text
+    UndatedAlphaRemoval: 38, // the deprecation of an alpha version names no release that removes it
     VersionsInOutcomes: 38, // a deletion, eviction or binding reports its resourceVersion
 }

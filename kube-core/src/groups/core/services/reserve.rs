@@ -10,6 +10,7 @@ use std::{
 
 use apimachinery::{
     Value,
+    compatibility::Change,
     meta::{
         FieldError, GroupKind, Quotes, Status,
         ip::{Family, parse_sloppy},
@@ -100,7 +101,9 @@ impl Reserve for Pools {
         let addresses: Vec<IpAddr> = Service(service).addresses().collect();
         let ports: Vec<i64> = Service(service).held_ports().into_iter().collect();
         release(&self.0, &owner, &addresses, &ports).await;
-        if let Err(status) = remove_endpoints(&self.0, &owner).await {
+        if !Change::EndpointsLeftToController.applies()
+            && let Err(status) = remove_endpoints(&self.0, &owner).await
+        {
             tracing::warn!(
                 service = ?owner,
                 error = status.message,
