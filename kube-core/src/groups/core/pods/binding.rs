@@ -6,7 +6,7 @@ use apimachinery::{
     Str, Value,
     compatibility::Change,
     meta::{
-        GroupResource, GvkRef, Meta, TimeForm, Timestamp,
+        GroupKind, GroupResource, GvkRef, Meta, TimeForm, Timestamp,
         field_error::{FieldError, invalid_each},
         names,
         selector::validate_labels,
@@ -70,15 +70,15 @@ impl Binding {
         let wanted = Preconditions { uid: binding.uid().into(), resource_version: binding.resource_version().into() };
         let place = (posted.request.info.namespace.as_str(), name.as_str());
         let features = &self.pods.settings().features;
-        let is_checked =
-            !is_empty(posted.document.at(&["metadata", "annotations"])) && features.enabled(Change::ValidatedBindings);
+        let is_checked = !is_empty(posted.document.at(&["metadata", "annotations"]));
         let change = |pod: &mut Value| {
             let old = is_checked.then(|| pod.clone());
             assign(pod, &posted.document, features).map_err(|why| conflict(&name, &why))?;
             let Some(old) = old else { return Ok(()) };
             let mut errors = Errors::with(features);
             validate_bound(&Field::root(pod), &old, &mut errors);
-            plainly(&errors.into_vec())
+            let errors = errors.into_vec();
+            if errors.is_empty() { Ok(()) } else { Err(Status::invalid(&GroupKind::new("", "Binding"), "", errors)) }
         };
         self.pods.rewrite(place, &wanted, posted.options.dry_run, change).await
     }
@@ -97,19 +97,18 @@ fn validate(binding: &Value, features: &Features) -> Vec<FieldError> {
     if target("name").is_empty() {
         errors.push(FieldError::required("target.name", ""));
     }
-    if features.enabled(Change::ValidatedBindings) {
-        if errors.is_empty() {
-            errors.extend(invalid_each("target.name", target("name"), names::dns1123_subdomain(target("name"))));
-        }
-        // The pod gets these.
-        let (metadata, map) =
-            (Path::ROOT.field("metadata"), |member| binding.at(&["metadata", member]).and_then(Value::as_object));
-        if let Some(labels) = map("labels") {
-            errors.extend(validate_labels(labels, &metadata.field("labels")));
-        }
-        if let Some(annotations) = map("annotations") {
-            errors.extend(validate_annotations(annotations, &metadata.field("annotations")));
-        }
+    if errors.is_empty() && features.enabled(Change::ValidatedBindingTarget) {
+        errors.extend(invalid_each("target.name", target("name"), names::dns1123_subdomain(target("name"))));
+    }
+
+    // The pod gets the binding's annotations and labels.
+    let metadata = Path::ROOT.field("metadata");
+    let map = |member| binding.at(&["metadata", member]).and_then(Value::as_object);
+    if let Some(annotations) = map("annotations") {
+        errors.extend(validate_annotations(annotations, &metadata.field("annotations")));
+    }
+    if let Some(labels) = map("labels") {
+        errors.extend(validate_labels(labels, &metadata.field("labels")));
     }
     errors
 }
