@@ -8,7 +8,7 @@ use apimachinery::{
 };
 use registry::{
     features::{Feature, FeatureGate, Features},
-    resource::{Generation, KindTraits, WriteContext},
+    resource::{Generation, KindTraits, MetadataRevalidation, WriteContext},
 };
 
 pub(crate) use self::kind_strategy::KindStrategy;
@@ -49,6 +49,8 @@ pub(crate) struct Rules {
     pub(crate) on_request: fn(&mut Value),
     /// Whether an apply to the status creates a missing object.
     pub(crate) status_apply_creates: bool,
+    /// For the rules that [`Rules::when`] selects, what replaces the kind's entry in `validation/metadata.rs`.
+    pub(crate) metadata_revalidation: Option<MetadataRevalidation>,
     /// Whether a status update validates the changes of the metadata again.
     pub(crate) revalidates_metadata_with_status: bool,
     /// Whether `revalidate` and the checks of metadata around it apply to subresources too.
@@ -76,7 +78,7 @@ pub(crate) struct Rules {
     /// Validates an update (new, old). It calls the kind's `validate` itself where upstream does.
     pub(crate) validate_update: Option<fn(&WriteContext<'_>, &Field<'_>, &Field<'_>, &mut Errors)>,
     /// Validates the new object of an update, where upstream does so before checking metadata changes
-    /// ([`registry::resource::MetadataRevalidation::WholeThenChanges`]). `validate_update` then covers the rest.
+    /// ([`MetadataRevalidation::WholeThenChanges`]). `validate_update` then covers the rest.
     pub(crate) revalidate: Option<fn(&WriteContext<'_>, &Field<'_>, &Field<'_>, &mut Errors)>,
     /// Validates a status update (new, old).
     pub(crate) validate_status: fn(&WriteContext<'_>, &Field<'_>, &Field<'_>, &mut Errors),
@@ -115,6 +117,7 @@ impl Rules {
         counts_empty_values: false,
         on_request: |_| {},
         status_apply_creates: false,
+        metadata_revalidation: None,
         revalidates_metadata_with_status: true,
         revalidates_subresources: false,
         defaults: |_| {},

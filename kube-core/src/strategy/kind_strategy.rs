@@ -122,7 +122,8 @@ impl Strategy for KindStrategy {
         let older = self.rules.older.filter(|(gate, _)| !features.enabled(*gate)).map(|(_, rules)| *rules);
         let newer = self.rules.newer.filter(|(gate, _)| features.enabled(*gate)).map(|(_, rules)| *rules);
         let rules = older.or(newer).unwrap_or(self.rules);
-        let kind = KindStrategy::new(rules, self.schema.clone(), self.rules.traits.metadata_revalidation);
+        let revalidation = rules.metadata_revalidation.unwrap_or(self.rules.traits.metadata_revalidation);
+        let kind = KindStrategy::new(rules, self.schema.clone(), revalidation);
         Some(Arc::new(KindStrategy { features: features.clone(), family: self.family, ..kind }))
     }
 
@@ -263,8 +264,9 @@ impl Strategy for KindStrategy {
         for path in self.rules.status_leaves {
             restore(new, old, path);
         }
-        (self.rules.status_update)(cx, new, old);
+        // A claim's rule compares devices by their share IDs, so it must not see those that are dropped.
         self.drop_disabled(cx, new, Some(old));
+        (self.rules.status_update)(cx, new, old);
     }
 
     fn prepare_subresource_update(&self, cx: &WriteContext<'_>, new: &mut Value, old: &Value) {

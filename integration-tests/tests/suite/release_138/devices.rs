@@ -349,3 +349,31 @@ fn extra_resources_are_validated_and_counted() {
     check(grant("p", json!([entry("", "2")])), "");
     assert_eq!(server.request("GET", &format!("{QUOTAS}/q"), None).json()["status"]["used"]["requests.cpu"], "6");
 }
+
+#[test]
+fn dropped_share_id_keeps_the_device_status() {
+    let mut server = Server::prepare();
+    restart(&mut server, "1.37", &["--feature-gates=DRAConsumableCapacity=false,DRAFractionalCapacityRange=false"]);
+    let requests = json!([{"name": "r", "exactly": {"deviceClassName": "c"}}]);
+    server.made(CLAIMS, named("c", json!({"devices": {"requests": requests}})));
+    let path = format!("{CLAIMS}/c/status");
+    let device = json!({"driver": "a.example.com", "pool": "p", "device": "d"});
+    let result = with(device.clone(), "request", json!("r"));
+    let status =
+        |result: Value| json!({"status": {"allocation": {"devices": {"results": [result]}}, "devices": [device]}});
+    check(patch(&server, &path, status(result.clone())), "");
+
+    let reply = patch(&server, &path, status(with(result, "shareID", json!("b"))));
+    assert_eq!(reply.json()["status"]["devices"][0]["device"], "d", "{}", reply.text());
+}
+
+#[test]
+fn final_pool_status_is_shown_with_its_summaries() {
+    let server = start("1.37");
+    server.made(POOL_REQUESTS, named("r", json!({"driver": "a.example.com"})));
+    let path = format!("{POOL_REQUESTS}/r/status");
+    let pools = json!([{"driver": "a.example.com", "poolName": "p", "generation": 1}]);
+    check(patch(&server, &path, json!({"status": {"poolCount": 1, "pools": pools}})), "");
+    let shown = r#""ValidationError":null,"PartitionSummary":null,"ShareableSummary":null}"#;
+    check(patch(&server, &path, json!({"status": {"poolCount": 2}})), shown);
+}

@@ -155,6 +155,17 @@ fn storage_and_review_errors_follow_the_release() {
 }
 
 #[test]
+fn basic_policy_refuses_only_a_lone_all_mode() {
+    let release = Release::start(38, &["--feature-gates=GenericWorkload=true,WorkloadWithJob=true"]);
+    for (mode, is_unsupported) in [(json!({"all": {}}), true), (json!({"all": {}, "single": {}}), false)] {
+        let job = named(json!({"spec": {"scheduling": {"disruptionMode": mode}, "template": template("Never")}}));
+        let reply = release.server.request("POST", JOBS, Some(&job));
+        let found = (reply.status, reply.text().contains("is not supported with the Basic"));
+        assert_eq!(found, (422, is_unsupported), "{}", reply.text());
+    }
+}
+
+#[test]
 fn job_updates_and_port_ranges_follow_the_release() {
     for minor in [36, 37] {
         let release = Release::start(minor, &[]);
@@ -162,6 +173,10 @@ fn job_updates_and_port_ranges_follow_the_release() {
         let unlabelled = json!({"spec": {"template": {"metadata": {"labels": {"job-name": null}}}}});
         let required = "spec.template.metadata.labels[job-name]: Required value: must be 'a'";
         release.check(("PATCH", &format!("{JOBS}/a"), unlabelled), 37, &[required], &[]);
+
+        let prefixed = json!({"metadata": {"generateName": "A"}});
+        let reply = release.server.request("PATCH", &format!("{JOBS}/a?dryRun=All"), Some(&prefixed));
+        assert_eq!(reply.status, if minor == 36 { 422 } else { 200 }, "1.{minor}: {}", reply.text());
 
         let policy = named(json!({"spec": {"ingress": [{"ports": [{"port": 80, "endPort": 70}]}]}}));
         release.check(

@@ -1,9 +1,9 @@
 //! Jobs and cron jobs.
 
-use apimachinery::{Str, Value};
+use apimachinery::{Str, Value, compatibility::Change};
 use registry::{
-    features::{FeatureGate, Features},
-    resource::{KindTraits, WriteContext},
+    features::{Feature, FeatureGate, Features},
+    resource::{KindTraits, MetadataRevalidation, WriteContext},
 };
 
 use super::{status, validation};
@@ -14,7 +14,12 @@ use crate::{
 };
 
 /// The rules for jobs.
-pub(super) const JOBS: Rules = Rules {
+pub(super) const JOBS: Rules = VALIDATED_TWICE.when(Feature::Change(Change::JobUpdateValidatedOnce), &VALIDATED_ONCE);
+
+const VALIDATED_ONCE: Rules =
+    Rules { metadata_revalidation: Some(MetadataRevalidation::Changes), revalidate: None, ..VALIDATED_TWICE };
+
+const VALIDATED_TWICE: Rules = Rules {
     traits: KindTraits { orphan_warning: Some(ORPHANED), ..Rules::WORKLOAD.orphans().traits },
     ..Rules::WORKLOAD
 }

@@ -22,7 +22,8 @@ pub(super) fn check(spec: &Field<'_>, old: Option<&Field<'_>>, errors: &mut Erro
         scheduling.invalid_as(BadValue::Omitted, "must not be set together with template.spec.schedulingGroup", errors);
     }
 
-    if mode.at("all").is_set() && !gang.is_set() {
+    // A declared rule refuses two modes. This rule then counts only `single`, as upstream.
+    if mode.at("all").is_set() && !mode.at("single").is_set() && !gang.is_set() {
         mode.invalid_as("", "the disruptionMode `all` is not supported with the Basic scheduling policy", errors);
     }
 }

@@ -268,12 +268,10 @@ fn restart_policy(spec: &Field<'_>, errors: &mut Errors) {
     }
 }
 
-/// Validates an update's new object on its own. Older releases validate the whole job and then its spec again, and
-/// clients see both sets of errors.
+/// Validates an update's new object on its own. Releases before 1.37 validate the whole job and then its spec again,
+/// and clients see both sets of errors.
 pub(super) fn job_again(_cx: &Cx<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {
-    if !errors.enabled(Change::JobUpdateValidatedOnce) {
-        whole_job(new, Some(old), errors);
-    }
+    whole_job(new, Some(old), errors);
 }
 
 pub(super) fn job_update(_cx: &Cx<'_>, new: &Field<'_>, old: &Field<'_>, errors: &mut Errors) {

@@ -45,6 +45,10 @@ pub(super) fn attributes(devices: &Field<'_>, errors: &mut Errors) {
         named(&list, MAX_ITEMS, "name", rule, errors);
     };
     devices.at("requests").each(|request| {
+        // `requests` refuses a request that has both forms, and upstream looks no further.
+        if request.at("exactly").is_set() && !request.at("firstAvailable").is_empty() {
+            return;
+        }
         let name = request.at("name").text();
         check(&request.at("exactly"), name);
         request.at("firstAvailable").each(|choice| check(&choice, name));
