@@ -56,6 +56,9 @@ fn declared_in(release: u32) -> Vec<Resource> {
         crate::row::use_type_of_release(row, release);
         row.subresources.retain(|sub| sub.gate.and_then(Change::named).is_none_or(|change| change.since() <= release));
         row.deprecation.take_if(|it| crate::row::deprecated_in(it) > Some(release));
+        if row.version.contains("alpha") && Change::UndatedAlphaRemoval.since() <= release {
+            crate::row::drop_removal_date(row);
+        }
     }
     rows
 }

@@ -36,6 +36,16 @@ pub(crate) fn deprecated_in(deprecation: &Deprecation) -> Option<u32> {
     deprecation.removed_in.strip_prefix("1.")?.parse::<u32>().ok()?.checked_sub(DEPRECATION_PERIOD)
 }
 
+/// Takes the release of removal out of a row's deprecation. For mutating policies, upstream names v1 in its place.
+pub(crate) fn drop_removal_date(row: &mut Resource) {
+    let Some(minor) = row.deprecation.as_ref().and_then(deprecated_in) else { return };
+    let mut warning = format!("{} {} is deprecated in v1.{minor}+", row.api_version(), row.kind);
+    if row.group == "admissionregistration.k8s.io" {
+        warning = format!("{warning}; use {}/v1 {}", row.group, row.kind);
+    }
+    row.deprecation = Some(Deprecation { warning: warning.into(), removed_in: Str::default() });
+}
+
 /// Gives a row a release's variant of its type. A declared row has the fields of all releases.
 pub(crate) fn use_type_of_release(row: &mut Resource, release: u32) {
     if let Shape::Ref(id) = row.schema.shape {

@@ -461,6 +461,11 @@ impl Change for Patch<'_> {
     fn merge_patch(&self) -> Option<&Value> {
         (self.document.kind == PatchType::Merge).then_some(&self.document.patch)
     }
+
+    /// [`Document::respell`] has already dropped the text of what a strategic merge patch rewrites.
+    fn compacts_raw_text(&self) -> bool {
+        self.document.kind != PatchType::Strategic
+    }
 }
 
 fn unknown_members(object: &Value, known: &[&str]) -> Vec<String> {

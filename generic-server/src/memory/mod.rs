@@ -174,4 +174,8 @@ impl Change for Covered<'_> {
     fn tracks_fields(&self) -> bool {
         self.change.tracks_fields()
     }
+
+    fn compacts_raw_text(&self) -> bool {
+        self.change.compacts_raw_text()
+    }
 }

@@ -230,6 +230,12 @@ impl Discovery {
             Place::Version(GroupVersion { group, .. }) => self.is_built_in(group),
             Place::Groups { .. } | Place::Group(_) => false,
         };
+        // Upstream has no route for a version that a built-in group lacks, so neither method nor format matters.
+        if let Place::Version(GroupVersion { group, version }) = place
+            && !self.has_resources(group, version)
+        {
+            return Err(Status::path_not_found());
+        }
         if get_only && request.method != Method::GET {
             return Err(Status::method_not_allowed());
         }

@@ -126,6 +126,34 @@ fn unknown_paths_get_a_status() {
 }
 
 #[test]
+fn unserved_version_is_not_found_in_any_format() {
+    let server = start(38, &[]);
+    assert_eq!(get_as(&server, "/apis/apps/v1", "text/html").status, 406);
+    assert_eq!(get_as(&server, "/apis/apps/v9", "text/html").status, 404);
+    assert_eq!(server.request("POST", "/apis/apps/v9", Some(&json!({}))).status, 404);
+}
+
+#[test]
+fn deprecated_alpha_versions_have_no_removal_date() {
+    let flags = [
+        "--runtime-config=admissionregistration.k8s.io/v1alpha1=true,coordination.k8s.io/v1alpha2=true",
+        "--feature-gates=CoordinatedLeaderElection=true",
+    ];
+    let policies = "admissionregistration.k8s.io/v1alpha1/mutatingadmissionpolicies";
+    let candidates = "coordination.k8s.io/v1alpha2/leasecandidates";
+    let dated = ", unavailable in v1.38+";
+    let replaced = "; use admissionregistration.k8s.io/v1 MutatingAdmissionPolicy";
+    for (minor, endings) in [(37, [dated, dated]), (38, [replaced, ""])] {
+        let server = start(minor, &flags);
+        for (resource, ending) in [policies, candidates].into_iter().zip(endings) {
+            let reply = server.request("GET", &format!("/apis/{resource}"), None);
+            let (_, warning) = reply.headers.iter().find(|(name, _)| name == "warning").expect("a warning");
+            assert!(warning.ends_with(&format!(" is deprecated in v1.35+{ending}\"")), "1.{minor}: {warning}");
+        }
+    }
+}
+
+#[test]
 fn bad_queries_are_client_errors() {
     for (minor, of_version, of_selector) in [(37, 500, 500), (38, 422, 400)] {
         let server = start(minor, &["--feature-gates=ShardedListAndWatch=true"]);
@@ -172,7 +200,7 @@ fn scale_of_another_kind_names_its_scheme() {
 #[test]
 fn strategic_patch_rewrites_only_the_fields_that_it_names() {
     let revisions = "/apis/apps/v1/namespaces/default/controllerrevisions";
-    let unsorted = br#"{"metadata":{"name":"r"},"data":{"b":1,"a":1}}"#;
+    let unsorted = br#"{"metadata":{"name":"r"},"data":{"b": 1, "a": 1}}"#;
     for (minor, rewrites_all) in [(37, true), (38, false)] {
         let server = start(minor, &[]);
         assert_eq!(send(server.port(), "POST", revisions, "application/json", unsorted).expect("a reply").status, 201);

@@ -22,7 +22,7 @@ pub(super) fn check_raw_text(
     if change.tracks_fields() && !is_mutated && field_manager::same_fields(new, old) {
         return;
     }
-    write.warnings.extend(raw_text_warning(new, old, write.subresource, is_mutated || !change.replaces()));
+    write.warnings.extend(raw_text_warning(new, old, write.subresource, is_mutated || change.compacts_raw_text()));
 }
 
 /// Returns the warning for an update that changes only the text of an immutable raw extension.

@@ -54,6 +54,11 @@ pub trait Change: Send + Sync {
     fn replaces(&self) -> bool {
         false
     }
+
+    /// Returns whether upstream compacts the text of raw extensions that the change leaves alone.
+    fn compacts_raw_text(&self) -> bool {
+        !self.replaces()
+    }
 }
 
 /// Replaces the whole object (PUT).
