@@ -64,6 +64,14 @@ def shows_ignored_status(given: Input, difference: Difference) -> bool:
     return difference.ours == as_text(sent) and last in _others(given) and _owns(last, "status")
 
 
+def conflicts_over_ignored_status(given: Input, difference: Difference) -> bool:
+    """The apply's version has a status subresource, and the manager that the Go server names has another version."""
+    versions = {it["name"]: it for it in given.definition["spec"]["versions"]}
+    is_ignored = at(versions[given.version], ("subresources", "status")) is not NOTHING
+    api_version = re.findall(r" using (\S+)", difference.go)[0]
+    return is_ignored and any(it["apiVersion"] == api_version and _owns(it, "status") for it in _others(given))
+
+
 def applies_unstored_status(given: Input, _: Difference) -> bool:
     """A webhook converts between the managers, and the storage version lacks each field of the applied status."""
     sent = at(given.requested[0], ("status",))

@@ -112,7 +112,14 @@ def keeps_managers(given: Input, difference: Difference) -> bool:
 
 
 def is_untracked_by_go(given: Input, difference: Difference) -> bool:
-    """The Go server's object has exactly the earlier managedFields, and one of their versions has another schema."""
+    """The Go server keeps the earlier managers, of which one has another schema, and we add only the writer."""
+    writer = f"Update {given.manager} {at(given.definition, ('spec', 'group'))}/{given.version}"
+    if difference.place.endswith("managedFields"):
+        if difference.ours != ABSENT and not keeps_managers(given, difference):
+            return False
+    elif difference.ours not in (ABSENT, writer, f"{writer} status", f"{writer} scale"):
+        return False
+
     path = ("metadata", "managedFields")
     is_review = difference.place.startswith("review.")
     seen = [request.get("object") for _, request in given.calls] if is_review else given.requested[-1:]

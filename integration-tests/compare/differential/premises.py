@@ -154,6 +154,7 @@ PREMISES: dict[str, Premise] = {
     "a manager used that version": crd_premises.has_named_manager,
     "the start time only gains a fraction": _adds_fraction,
     "the managers own only metadata that the request lacks": _drops_all_owned_metadata,
+    "the status is ignored, and its owner has another version": apply_premises.conflicts_over_ignored_status,
     "the Go server repeats a metric": _repeats_metric,
     "the first patch has no effect": combination_premises.follows_idle_patch,
     "the Go server only converted the stored object": combination_premises.is_round_trip,

@@ -1,5 +1,6 @@
 """Plants wrong results beside the accepted differences of custom resources that have several versions."""
 
+import copy
 import unittest
 from typing import Any
 
@@ -98,6 +99,31 @@ class Apply(Case):
         sent = thing("v1", a="", b={"metadata": {"unknown": 1}}) | {"status": {"reason": "r"}}
         self.given = Input(thing("v1", self.last, self.other), [sent, thing("v1")], crd, version="v1", manager="m")
         self.one_version = {"before": thing("v1", self.last | {"apiVersion": "g/v1"}, self.other)}
+
+    def test_ignored_status(self) -> None:
+        def conflict(version: str) -> Difference:
+            return Difference("cause", ABSENT, f'.status.id: conflict with "m" using g/{version} (Conflict)')
+
+        without_subresource = {"definition": self.given.definition}
+        self.given.definition = copy.deepcopy(self.given.definition)
+        self.given.definition["spec"]["versions"][0]["subresources"] = {"status": {}}
+        premise = "the status is ignored, and its owner has another version"
+        self.check(premise, self.given, conflict("v2"), conflict("v1"), without_subresource, self.one_version)
+
+    def test_untracked_update(self) -> None:
+        def owners(ours: str) -> Difference:
+            return Difference("body.metadata.managedFields:.spec.a", ours, "Update n g/v1")
+
+        self.given.requested = [thing("v1", self.last, self.other, a="new")]
+        self.check(
+            "the Go server leaves the managers as they are, and one has another schema",
+            self.given,
+            owners("Update m g/v1"),
+            owners("Update other g/v1"),
+            owners("Update m g/v2"),
+            Difference("body.metadata.managedFields", '[{"manager": "other"}]', "[]"),
+            {"requested": [thing("v1", self.last, a="new")]},
+        )
 
     def test_later_failures(self) -> None:
         self.given.replies = {"one": {"deny": "no"}}
