@@ -66,20 +66,10 @@ address() { echo "192.0.2.$(($1 + 1))0"; }
 # install_manifest NAME: atomically makes the standard input a static pod of the control plane.
 install_manifest() { on cp sh -c "cd /etc/kubernetes/manifests && cat >.new && mv .new $1.yaml"; }
 
-# install_replica REPLICA: makes replica 0's manifest, from the standard input, the static pod of a replica. The others
-# get their own names and addresses.
-install_replica() {
-    if [ "$1" = 0 ]; then install_manifest kube-apiserver; return; fi
-    # The kubelet rejects two pods that declare one port, although they bind different addresses. kubeadm expects
-    # one pod with the label on each node.
-    sed -e "s,192\.0\.2\.10,$(address "$1"),; s,^  name: kube-apiserver$,&-$1," \
-        -e "s,containerPort: 6443,containerPort: 700$1,; s,port: probe-port,port: 6443," \
-        -e '/^    component: kube-apiserver$/d' | install_manifest "kube-apiserver-$1"
-}
-
-# write_manifest REPLICA go|ours: installs kubeadm's static pod with this image.
+# write_manifest REPLICA go|ours: installs kubeadm's static pod with this image. With etcd, nothing else changes for
+# replica 0. The others get their own names and addresses.
 write_manifest() {
-    local image=$OUR_IMAGE edits=() minor
+    local name=kube-apiserver image=$OUR_IMAGE edits=() minor
     [ "$2" = ours ] || image=local.test/kube-apiserver:go
     [ "$STORE" = etcd ] || edits=(
         -e 's,--etcd-servers=.*,--data-dir=/data,; /--etcd-/d'
@@ -90,7 +80,13 @@ write_manifest() {
     # release, or else the oldest one that this server imitates exactly.
     minor=$(cut -d. -f2 <<<"$VERSION")
     [ "$2" != ours ] || edits+=(-e "/^    - kube-apiserver$/a\    - --emulated-version=1.$((minor > 36 ? minor : 36))")
-    sed -e "s,image: .*,image: $image," "${edits[@]}" "$WORK/kube-apiserver.yaml" | install_replica "$1"
+    if [ "$1" != 0 ]; then
+        name+=-$1
+        edits+=(-e "s,192\.0\.2\.10,$(address "$1"),; s,^  name: kube-apiserver$,  name: $name,")
+        # The kubelet rejects two pods that declare one port, although they bind different addresses.
+        edits+=(-e "s,containerPort: 6443,containerPort: 700$1,; s,port: probe-port,port: 6443,")
+    fi
+    sed -e "s,image: .*,image: $image," "${edits[@]}" "$WORK/kube-apiserver.yaml" | install_manifest "$name"
 }
 
 # ask REPLICA PATH: gets a public path from one replica.
@@ -114,6 +110,8 @@ replica() {
 
 # server_pid REPLICA: prints the ID that a replica's process has on the node.
 server_pid() { on cp pgrep -f "^kube-apiserver .*--bind-address=$(address "$1")"; }
+
+is_gone() { ! server_pid "$1"; }
 
 # flags_of: prints the flags in the manifest on the standard input.
 flags_of() { sed -n 's/^ *- --/--/p'; }
