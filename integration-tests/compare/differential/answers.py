@@ -34,9 +34,10 @@ _PORT = re.compile(
     r'(odePort(?:\\*")?: ?|Invalid value: |duplicate nodePort: \{[^{}]* )'
     r"(3(?:0[1-9]\d|008(?=[6-9])|009|1\d\d|2[0-6]\d|27[0-5]|276(?=[0-7]))\d)\b"
 )
-# A list's version is that of the whole store, which other writes advance.
+# The version of a list or a bookmark is that of the whole store, which other writes advance.
 _LIST_VERSION = re.compile(
-    r'("metadata": ?\{\s*(?:"(?:continue|remainingItemCount)":[^,]*,\s*)*"resourceVersion": ?")(\d+)'
+    r'("metadata": ?\{\s*(?:"(?:continue|remainingItemCount)":[^,]*,\s*)*'
+    r'(?:"annotations": ?\{"k8s\.io/initial-events-end": ?"true"\},\s*)?"resourceVersion": ?")(\d+)'
 )
 _TIME = re.compile(r"20[2-9]\d-\d\d-\d\d[T ]\d\d:\d\d:\d\d(?:\.\d+)?(?:Z| \+0000 UTC)")
 _NOISE = re.compile(r"0x[0-9a-f]{9,12}\b|(?<=current: )\d+")

@@ -286,6 +286,13 @@ class Formats(unittest.TestCase):
         answer = Variables("n0000001", "space0001").read(Reply(500, content=json.dumps(body).encode()), b"", 1)
         self.assertEqual(answer.body, {"nodePort": "$port1", "message": 'map[nodePort:$port1] {"nodePort":$port1}'})
 
+    def test_bookmark_version_in_any_order(self):
+        members = [("resourceVersion", "25"), ("annotations", {"k8s.io/initial-events-end": "true"})]
+        for metadata in (dict(members), dict(reversed(members))):
+            text = json.dumps({"type": "BOOKMARK", "object": {"metadata": metadata}})
+            event = Variables("n0000001", "space0001").read_json(text, 1)
+            self.assertEqual(event["object"]["metadata"]["resourceVersion"], "$list1")
+
     def test_protobuf_round_trip(self):
         container = {"name": "é", "livenessProbe": {"tcpSocket": {"port": "http"}}, "resources": {"limits": {"a": "1"}}}
         metadata = {"creationTimestamp": "1969-12-31T23:59:59Z"}
