@@ -205,7 +205,7 @@ impl OldTokens {
             &format!("--service-account-key-file={}", file.display()),
             &format!("--service-account-signing-key-file={}", file.display()),
             "--service-account-issuer=https://kubernetes.default.svc",
-            "--runtime-config=admissionregistration.k8s.io/v1alpha1=true",
+            "--runtime-config=resource.k8s.io/v1beta2=true",
         ]);
         let account = json!({"metadata": {"name": "robot"}, "secrets": [{"name": "auto"}]});
         let account = server.request("POST", "/api/v1/namespaces/default/serviceaccounts", Some(&account));
@@ -265,10 +265,10 @@ fn the_use_of_old_tokens_and_versions_is_noted() {
     let counted = |name: &str| server.metric(&format!("serviceaccount_{name}_total"));
     let all = ["legacy_tokens", "legacy_auto_token_uses", "legacy_manual_token_uses"].map(counted);
     assert_eq!(all, [2.0, 1.0, 1.0]);
-    let alpha = "/apis/admissionregistration.k8s.io/v1alpha1/mutatingadmissionpolicies";
-    assert_eq!(server.request("GET", alpha, None).status, 200);
-    let noted = &event(server, alpha)["annotations"];
-    assert_eq!((&noted["k8s.io/deprecated"], &noted["k8s.io/removed-release"]), (&json!("true"), &json!("1.38")));
+    let beta = "/apis/resource.k8s.io/v1beta2/deviceclasses";
+    assert_eq!(server.request("GET", beta, None).status, 200);
+    let noted = &event(server, beta)["annotations"];
+    assert_eq!((&noted["k8s.io/deprecated"], &noted["k8s.io/removed-release"]), (&json!("true"), &json!("1.39")));
     let log = std::fs::read_to_string(server.dir().join("audit.log")).expect("a log");
     let token = old.token("auto");
     assert!(!log.contains(&token) && !server.log().contains(&token), "tokens are told nowhere");
