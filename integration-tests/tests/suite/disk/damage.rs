@@ -95,30 +95,33 @@ fn damaged_object_is_unreadable_and_can_be_deleted() {
 #[test]
 fn repair_that_loses_the_version_needs_the_flag() {
     const ADVICE: &str = "needs that version in --emulated-version";
-    // Damage to the record's key leaves a lost write of an unknown key.
-    for (damaged, is_lost) in [("QQQQ:", false), ("1.37", true), ("ranges/kubernetes-version", true)] {
+    let other_object: &[&str] = &["QQQQ:"];
+    let value: &[&str] = &["1.37"];
+    // A repair corrects one flipped bit in a key. Two leave a lost write whose key is unknown.
+    let key_and_value: &[&str] = &["1.37", "ranges/kubernetes-version", "kubernetes-version"];
+    for (damaged, is_lost) in [(other_object, false), (value, true), (key_and_value, true)] {
         let mut server = Server::prepare();
         server.use_default_version();
         server.set_arguments(&["--emulated-version=1.37", "--etcd-prefix=other"]);
         server.run();
         create(&server, "hit", "QQQQ:");
         server.terminate();
-        flip(&server, damaged);
+        damaged.iter().for_each(|text| flip(&server, text));
 
         let new = server.dir().join("repaired");
         let (is_done, said) = run(&server.data(), &["repair", &new.display().to_string()]);
-        assert!(is_done && said.contains(ADVICE) == is_lost, "{damaged}: {said}");
+        assert!(is_done && said.contains(ADVICE) == is_lost, "{damaged:?}: {said}");
         server.set_data(new);
         if is_lost {
             server.set_arguments(&["--etcd-prefix=other"]);
-            assert!(server.run_in_vain().contains("record of its Kubernetes version is damaged"), "{damaged}");
+            assert!(server.run_in_vain().contains("record of its Kubernetes version is damaged"), "{damaged:?}");
             server.set_arguments(&["--emulated-version=1.37", "--etcd-prefix=other"]);
             server.run();
             server.terminate();
         }
         server.set_arguments(&["--etcd-prefix=other"]);
         server.run();
-        assert_eq!(server.request("GET", "/version", None).json()["minor"], "37", "{damaged}");
+        assert_eq!(server.request("GET", "/version", None).json()["minor"], "37", "{damaged:?}");
     }
 }
 
